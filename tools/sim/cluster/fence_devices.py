@@ -2,7 +2,7 @@
 
 An agent is a power switch, unless it is fence_kdump or unfences. With the option `supply`, it switches one of
 a node's two power supplies. With the option `msgwait`, it leaves a message as fence_sbd does, which takes
-effect after that many seconds.
+effect after that many seconds. The devices can share a network that fails, see `FenceDevices.cut_off`.
 """
 
 from __future__ import annotations
@@ -22,6 +22,9 @@ HANGS: Final = float("inf")
 FAILED: Final = 1
 
 SUPPLIES: Final = 2
+
+REPEAT_INTERVAL: Final = 1.0
+"""The seconds after which an agent repeats a request that its device has not answered."""
 
 FENCE_COMPONENTS: Final = ("fence=", "unfence=", TEST_COMPONENT, QUERY_COMPONENT)
 """The prefixes of the component names under which the ledger runs fence commands."""
@@ -72,6 +75,12 @@ class FenceDevices:
         """With `fails`, commands fail. With `lies`, they report success and leave the node powered on."""
         self.unreachable: set[str] = set()
         """The values of the option `ip` for which commands fail."""
+        self.cut_off: set[int] = set()
+        """The nodes whose requests are lost, because the network that carries the devices has failed."""
+        self.silent: set[str] = set()
+        """The values of the option `ip` whose devices answer no node, like a board without power."""
+        self.agent_timeout = 20.0
+        """The seconds for which an agent repeats a request before it fails."""
         self.was_broken = False
         """True if a plan has ever set `fails` or `lies`."""
         self.switched: list[tuple[str, str]] = []
@@ -93,6 +102,12 @@ class FenceDevices:
     def outlet_of(self, asked: Action) -> tuple[int, str]:
         """Return the node that a command is for, and its power supply or ""."""
         return self.nodeid_of(asked.node), asked.options.get("supply", "")
+
+    def is_lost(self, command: Command, caller: int) -> bool:
+        """Return True if a request of the node `caller` gets no answer now. Disks need no network."""
+        asked = Action.of(command)
+        needs_network = asked.agent not in UNFENCING and "msgwait" not in asked.options
+        return needs_network and (caller in self.cut_off or asked.options.get("ip") in self.silent)
 
     def _is_slow(self, asked: Action) -> bool:
         is_switch = asked.agent not in (*UNFENCING, "fence_kdump") and "msgwait" not in asked.options

@@ -18,7 +18,7 @@ from aisexec.services.fencing.fence_agents import UNFENCING
 from aisexec_guard.check_protocol import EVERY, FAILURE, LIFETIME, RESIDENT
 from aisexec_tools.sim.cluster import components, notifier, slow_switches
 from aisexec_tools.sim.cluster.agents import ACTED, SimulatedAgents, is_agent_action, variables_of
-from aisexec_tools.sim.cluster.fence_devices import FENCE_COMPONENTS, Action
+from aisexec_tools.sim.cluster.fence_devices import FAILED, FENCE_COMPONENTS, REPEAT_INTERVAL, Action
 from aisexec_tools.sim.guard.kernel import FakeKernel
 from aisexec_tools.sim.guard.machine import Kind, service_of
 from aisexec_tools.sim.guard.processes import KILLED, Process, Program
@@ -206,6 +206,18 @@ class Software:
     # Fencing.
 
     def _fence(self, process: Process) -> None:
+        self._send_request(process, self._node.world.fence_devices.agent_timeout)
+
+    def _send_request(self, process: Process, time_left: float) -> None:
+        """Repeat an agent's request until it reaches the device, or the agent gives up."""
+        if not self._node.world.fence_devices.is_lost(fence_command(process), self._node.incarnation[0]):
+            self._perform_request(process)
+        elif time_left > 0:
+            process.after(REPEAT_INTERVAL, lambda: self._send_request(process, time_left - REPEAT_INTERVAL))
+        else:
+            process.exit(FAILED, "Connection timed out")
+
+    def _perform_request(self, process: Process) -> None:
         devices, command = self._node.world.fence_devices, fence_command(process)
         seconds, output = devices.begin(command)
         if devices.accepts_slow_off(command):
