@@ -9,7 +9,8 @@ from typing import Final
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.fencing.boot_wait import BootWait
-from aisexec.services.fencing.fencer import Fencing, PowerQuery
+from aisexec.services.fencing.fencer import Fencing
+from aisexec.services.fencing.power_query import PowerQuery
 from aisexec.totem.types import LOG_NOTICE
 
 BOOT_POLL_INTERVAL: Final = 5.0

@@ -53,6 +53,10 @@ class DeviceTests:
         """The failed devices of each tested node. An absent node's entry stays until its next test."""
         self.misreporting: dict[tuple[int, str], tuple[tuple[str, ...], Mapping[str, str] | None]] = {}
         """The agent and options with which a device last called a running node off, by node id and device."""
+        self.failing_since: dict[int, dict[str, float]] = {}
+        """The time at which each device in `failures` was first listed, by node id and device."""
+        self.answer_times: dict[int, dict[str, float]] = {}
+        """The seconds that each device took for its last answer, by node id and device."""
         self._names: Mapping[int, str] = {}
         self._assigned: Set[int] = frozenset()
         self._due: dict[int, float] = {}
@@ -117,6 +121,8 @@ class DeviceTests:
     def _test(self, target: Target, devices: list[Device]) -> Steps:
         failed_before = {failure.device for failure in self.failures.get(target.nodeid, ())}
         found: list[Failure] = []
+        times = self.answer_times.get(target.nodeid, {})
+        self.answer_times[target.nodeid] = {one.name: times.get(one.name, 0.0) for one in devices}
         for device in devices:
             problem = yield from self._ask(target, device)
             name = one_line(device.name)
@@ -132,6 +138,8 @@ class DeviceTests:
         nodeid, name = target
         before = self.failures.get(nodeid)
         self.failures[nodeid] = found
+        since = self.failing_since.get(nodeid, {})
+        self.failing_since[nodeid] = {one.device: since.get(one.device, self._context.now) for one in found}
         for failure in found:
             if all(failure.device != old.device for old in before or ()):
                 text = f"The fence test for {name} failed: {failure.problem}"
@@ -146,7 +154,10 @@ class DeviceTests:
 
     def _ask(self, target: Target, device: Device) -> Steps:
         """Return what is wrong with the device of a node, or an empty string."""
+        asked_at = self._context.now
         result = yield from act(device, device.test_action)
+        if has_status(result, IS_ON) or has_status(result, IS_OFF):
+            self.answer_times[target.nodeid][device.name] = self._context.now - asked_at
         if has_status(result, IS_ON) and target.nodeid in self._context.members:
             self.misreporting.pop((target.nodeid, device.name), None)
         if not (device.has_status and has_status(result, IS_OFF)):

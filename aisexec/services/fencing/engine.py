@@ -8,6 +8,7 @@ It takes no part in synchronisation, which a failover waits for.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Set
+from math import inf
 from typing import ClassVar, Final
 
 from aisexec.config.types.options import ExecutiveOptions
@@ -21,7 +22,7 @@ from aisexec.services.fencing import messages
 from aisexec.services.fencing.agent_metadata import AgentMetadata
 from aisexec.services.fencing.boot_wait import BootWait
 from aisexec.services.fencing.device_tests import DeviceTests
-from aisexec.services.fencing.fence_topology import TEST_REQUEST_KEY, Device, Topology
+from aisexec.services.fencing.fence_topology import TEST_REQUEST_KEY, Device, Level, Topology
 from aisexec.services.fencing.history import FenceHistory
 from aisexec.services.fencing.messages import FENCE_FAILURES_MAX, Action, Departure, Failure, Report, one_line
 from aisexec.services.fencing.tasks import POLL_INTERVAL, Tasks
@@ -73,6 +74,20 @@ class FenceMonitor(Service):
     def misreports(self, nodeid: int, device: Device) -> bool:
         """Return True if a test on this node has shown that a device calls a running node off."""
         return self._tests.misreporting.get((nodeid, device.name)) == (device.argv, device.options)
+
+    def can_tell_power(self, nodeid: int, level: Level) -> bool:
+        """Return True if a level has only power switches, and their status "off" can be trusted."""
+        is_doubtful = any(device.takes_missing_for_off or self.misreports(nodeid, device) for device in level)
+        return all(device.reports_power for device in level) and not is_doubtful
+
+    def answer_time(self, nodeid: int, device: Device) -> float:
+        """Return the seconds that a device took for the last test that it has passed here, or 0."""
+        return self._tests.answer_times.get(nodeid, {}).get(device.name, 0.0)
+
+    def failed_before_loss(self, nodeid: int, device: Device) -> bool:
+        """Return True if a device's tests on this node were failing when the last ring was still intact."""
+        since = self._tests.failing_since.get(nodeid, {}).get(one_line(device.name), inf)
+        return since < self.context.ring_ended_at
 
     @property
     def is_quiet(self) -> bool:

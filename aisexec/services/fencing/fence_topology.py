@@ -87,6 +87,11 @@ class Device(NamedTuple):
         return not (is_storage or self.wants_unfencing or self.is_heuristic)
 
     @property
+    def reports_power(self) -> bool:
+        """True if the device is a power switch with a status."""
+        return self.has_status and self.cuts_power
+
+    @property
     def is_heuristic(self) -> bool:
         """True if the device does nothing to the node, and only decides whether its level goes on."""
         return self.kind in fence_agents.HEURISTICS

@@ -21,7 +21,9 @@ from aisexec.services.base.service import Context
 from aisexec.services.fencing.engine import FenceMonitor
 from aisexec.services.fencing.fence_agents import ALREADY_OFF, IS_OFF, POISON_PILL
 from aisexec.services.fencing.fence_topology import Device, Level, Target, Topology
+from aisexec.services.fencing.power_query import PowerQuery
 from aisexec.services.fencing.power_restore import PowerRestore
+from aisexec.services.fencing.silent_devices import SilentDevices
 from aisexec.services.fencing.tasks import (
     POLL_INTERVAL,
     RETRY_MAX,
@@ -32,7 +34,6 @@ from aisexec.services.fencing.tasks import (
     Task,
     Tasks,
     act,
-    has_status,
     problem_of,
 )
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
@@ -42,9 +43,6 @@ STATUS_TIMEOUT: Final = 5.0
 """Seconds for the device to report "off" after a fence agent's off action has succeeded."""
 
 STATUS_POLL_INTERVAL: Final = 0.5
-
-QUERY_COMPONENT: Final = "fence-query="
-"""The prefix of the name under which the guard runs a query, so that cancelling a fence does not kill it."""
 
 POISON_PILL_TIMEOUT: Final = 600.0
 """The seconds that a device gets at least to repeat a message. It has just answered, and a shorter timeout
@@ -138,6 +136,8 @@ class Hooks(NamedTuple):
     """Says whether a device has reported a node as off while that node was running."""
     needs_proof: Callable[[int], bool]
     """Says whether a takeover from a lost node still waits for the fence after the node's lease."""
+    silent: SilentDevices
+    """Says which levels a pair must not use now."""
 
 
 class Fence:
@@ -154,6 +154,7 @@ class Fence:
         self._record = hooks.record
         self._misreports = hooks.misreports
         self._needs_proof = hooks.needs_proof
+        self._silent = hooks.silent
         self.progress = f"fencing of {target.name}"
         """What fencing is waiting for, as a phrase to follow "waiting for". Empty once the node is off."""
         self.has_succeeded = False
@@ -171,10 +172,10 @@ class Fence:
         self._must_power_off = False
         self._reason = "node lost"
         self._level: Level = ()
-        """The level that has succeeded."""
+        """The level that is being tried, or has succeeded."""
 
-    def start(self, delay: float, give_up: Callable[[], None]) -> None:
-        """Fence a lost node after `delay` seconds. Retry while `is_awaited`, and then call `give_up`."""
+    def start(self, delay: Callable[[], float], give_up: Callable[[], None]) -> None:
+        """Fence a lost node after `delay()` seconds. Retry while `is_awaited`, and then call `give_up`."""
         self._start(self._fence_lost_node(delay, give_up))
 
     def start_requested(self, reason: str, *, must_power_off: bool) -> None:
@@ -209,6 +210,15 @@ class Fence:
             self._context.log(LOG_NOTICE, text)
         self.is_awaited = False
 
+    @property
+    def _has_request(self) -> bool:
+        """True if a request has begun or joined this attempt. It uses silent devices, too."""
+        return self.is_requested or bool(self.on_done)
+
+    def must_yield_to(self, silent: Level) -> bool:
+        """Return True if the fence has to begin again, because a level has stopped answering."""
+        return not self._has_request and (self._level == silent or not self.is_switching)
+
     def _takeover_condition(self) -> str:
         needs_proof = self._needs_proof(self._target.nodeid)
         return "fencing succeeds" if needs_proof else "fencing succeeds or its lease expires"
@@ -222,17 +232,47 @@ class Fence:
     def _add_to_history(self, what: str, detail: str) -> None:
         self._record(self._target.nodeid, what, f" ({self._reason}): {detail}")
 
-    def _fence_lost_node(self, delay: float, give_up: Callable[[], None]) -> Steps:
+    def _await_turn(self, delay: Callable[[], float]) -> Steps:
+        """Wait until a level may be used, and then for this node's place in a fence race."""
         log = self._context.log
         name = self._target.name
-        if delay:
+        has_waited = yield from self._await_devices()
+        if not (has_waited and self._has_request) and (seconds := delay()):
             race = f"if {name} is alive, it fences this node first"
             self.progress = f"fence_delay before fencing {name}: {race}"
-            log(LOG_NOTICE, f"Fencing {name} in {delay:g} s (fence_delay): {race}")
-            yield Sleep(delay)
-        pause = RETRY_MIN
+            log(LOG_NOTICE, f"Fencing {name} in {seconds:g} s (fence_delay): {race}")
+            yield Sleep(seconds)
         log(LOG_NOTICE, f"Fencing {name} (node lost); takeover follows when {self._takeover_condition()}")
         self.progress = f"fencing of {name}"
+
+    def _silence(self) -> str:
+        """Return why no level may be used now, or an empty string."""
+        self._silent.follow_settings()
+        return "" if self._has_request else self._silent.problems(self._target.nodeid)
+
+    def _await_devices(self) -> Steps:
+        """Wait while no level may be used. Return True if that was necessary."""
+        nodeid, name = self._target
+        if not (problem := self._silence()):
+            return False
+        text = f"Fencing {name} waits for a fence device to answer: {problem}. The network may have failed"
+        self._context.log(LOG_WARNING, f"{text}. {confirm_off(name).text}")
+        if not self.has_failed:
+            self._add_to_history("could not be fenced by", problem)
+        self.has_failed = True
+        while problem := self._silence():
+            if self._silent.has_returned(nodeid):
+                self.progress = f"{name} to rejoin, or else its fencing: a fence device answers again"
+            else:
+                self.progress = f"fencing of {name}, which needs an answer from a fence device: {problem}"
+            yield Sleep(POLL_INTERVAL)
+        return True
+
+    def _fence_lost_node(self, delay: Callable[[], float], give_up: Callable[[], None]) -> Steps:
+        log = self._context.log
+        name = self._target.name
+        pause = RETRY_MIN
+        yield from self._await_turn(delay)
         while problem := (yield from self._try_levels()):
             if pause == RETRY_MIN:  # the retries would push everything else out of the history
                 self._add_to_history("could not be fenced by", problem)
@@ -248,6 +288,8 @@ class Fence:
             yield Notify(partial(self._report, problem))
             yield Sleep(pause)
             pause = min(2 * pause, RETRY_MAX)
+            if self._silence():
+                yield from self._await_turn(delay)
         yield from self._finish(is_proof=True)
 
     def _fence_on_request(self) -> Steps:
@@ -306,7 +348,6 @@ class Fence:
                 problem = "it only cuts off storage, which leaves a member in the cluster"
             elif not (problem := (yield from self._try_level(level))):
                 self._is_powered_off = _cuts_power(level)
-                self._level = level
                 return ""
             self.is_switching = False
             problems.append(problem)
@@ -318,6 +359,9 @@ class Fence:
         return "; ".join(problems) or f"node {name} has no fence device in corosync.conf"
 
     def _try_level(self, level: Level) -> Steps:
+        if not self._has_request and (problem := self._silent.problem(self._target.nodeid, level)):
+            return problem
+        self._level = level
         for device in level:
             if device.tries_reset(is_alone=len(level) == 1):
                 reset = yield from self._switch(device, "reboot")
@@ -381,39 +425,6 @@ class Fence:
         return problem
 
 
-class PowerQuery:
-    """Asks a node's devices whether it is powered off, and switches nothing.
-
-    The node is off if all devices of one level say so. The levels are asked at the same time, because a
-    management board that has lost its power takes long to fail.
-    """
-
-    def __init__(self, tasks: Tasks, levels: list[Level], on_answer: Callable[[bool], None]) -> None:
-        self._on_answer = on_answer
-        self._open = len(levels)
-        self._tasks = [Task(tasks, QUERY_COMPONENT + level[0].node, self._ask(level)) for level in levels]
-        for task in self._tasks:
-            task.resume()
-
-    def cancel(self) -> None:
-        """Drop the answer, if it has not been given yet."""
-        for task in self._tasks:
-            task.cancel()
-
-    def _ask(self, level: Level) -> Steps:
-        for device in level:
-            if not has_status((yield from act(device, "status")), IS_OFF):
-                self._open -= 1
-                if not self._open:
-                    yield Notify(partial(self._on_answer, False))
-                return
-        yield Notify(self._on_off)
-
-    def _on_off(self) -> None:
-        self.cancel()
-        self._on_answer(True)
-
-
 class Fencing:
     """The fence operations that this node is running.
 
@@ -433,7 +444,10 @@ class Fencing:
         self.config = FenceConfig(monitor.context)
         self.tasks = monitor.tasks
         self._monitor = monitor
-        self._hooks = Hooks(may_run, on_fenced, self._on_active, record, monitor.misreports, needs_proof)
+        self.silent = SilentDevices(monitor, self.config)
+        self._hooks = Hooks(
+            may_run, on_fenced, self._on_active, record, monitor.misreports, needs_proof, self.silent
+        )
         self._fences: dict[int, Fence] = {}
         self._active: set[Fence] = set()
         self._restores: dict[int, PowerRestore] = {}
@@ -470,7 +484,13 @@ class Fencing:
             if self._is_fencing(nodeid):
                 self._fences[nodeid].is_awaited = True
             else:
-                self._new_fence(Target(nodeid, name)).start(delay(nodeid), partial(self.cancel, nodeid))
+                fence = self._new_fence(Target(nodeid, name))
+                fence.start(partial(delay, nodeid), partial(self.cancel, nodeid))
+
+    def on_silent(self, nodeid: int, level: Level) -> None:
+        """Cancel a fence that a silent level affects, and kill its agent. `set_targets` begins it again."""
+        if self._is_fencing(nodeid) and self._fences[nodeid].must_yield_to(level):
+            self.cancel(nodeid)
 
     def request(
         self,
@@ -509,12 +529,7 @@ class Fencing:
             levels = self.config.levels(Target(nodeid, name))
         except ValueError:
             return None
-
-        def can_tell(device: Device) -> bool:
-            is_doubtful = device.takes_missing_for_off or self._monitor.misreports(nodeid, device)
-            return device.has_status and device.cuts_power and not is_doubtful
-
-        levels = [level for level in levels if all(map(can_tell, level))]
+        levels = [level for level in levels if self._monitor.can_tell_power(nodeid, level)]
         return PowerQuery(self.tasks, levels, on_answer) if levels else None
 
     def _is_fencing(self, nodeid: int) -> bool:

@@ -3,6 +3,8 @@
 Such a node cannot answer Totem, return with its services or fence its peer. So the consensus timeout, the
 wait for a separate lease and `fence_delay` serve no purpose. The report is no proof: it may be obtained
 outside a term, and the node may boot right after it. A term fences the node as it fences any other.
+
+In a pair, `SilentDevices` runs the query, because it also has to know whether the devices answer at all.
 """
 
 from __future__ import annotations
@@ -15,7 +17,10 @@ from typing import Final
 from aisexec.services.base.lease import configured_lease, token_timeout
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
-from aisexec.services.fencing.fencer import Fencing, PowerQuery
+from aisexec.services.corosync.votequorum.view import quorum_view
+from aisexec.services.fencing.fence_topology import Target
+from aisexec.services.fencing.fencer import Fencing
+from aisexec.services.fencing.power_query import PowerQuery
 from aisexec.totem.types import LOG_NOTICE
 
 ANSWER_TIME: Final = 0.1
@@ -46,6 +51,7 @@ class PowerStatus:
         """The queries about absent nodes in this ring."""
         self._off_until: dict[int, float] = {}
         """When each report expires. A node that boots waits for a lease before it fences a missing peer."""
+        fencing.silent.on_off = self._on_peer_off
 
     def is_reported_off(self, nodeid: int) -> bool:
         """Return True if a node was off so recently that it cannot be fencing this one."""
@@ -91,8 +97,13 @@ class PowerStatus:
         expires_at = context.now + configured_lease(context)
         for nodeid in sorted(missing) if missing <= names.keys() else ():
             on_answer = partial(self._on_answer, nodeid, names[nodeid], expires_at)
-            if query := self._fencing.ask_is_off(nodeid, names[nodeid], on_answer):
+            if quorum_view(context).is_pair:
+                self._fencing.silent.watch(Target(nodeid, names[nodeid]))
+            elif query := self._fencing.ask_is_off(nodeid, names[nodeid], on_answer):
                 self._queries.append(query)
+
+    def _on_peer_off(self, peer: Target, asked_at: float) -> None:
+        self._on_answer(*peer, asked_at + configured_lease(self._context), is_off=True)
 
     def _on_answer(self, nodeid: int, name: str, expires_at: float, is_off: bool) -> None:
         if is_off:

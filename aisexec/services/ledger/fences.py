@@ -10,7 +10,7 @@ from aisexec.services.base.lease import separate_lease
 from aisexec.services.corosync.votequorum.view import quorum_view
 from aisexec.services.fencing.boot_polls import BootPolls
 from aisexec.services.fencing.engine import FenceMonitor
-from aisexec.services.fencing.fence_topology import Target
+from aisexec.services.fencing.fence_topology import Level, Target
 from aisexec.services.fencing.fencer import Fencing
 from aisexec.services.fencing.messages import Departure
 from aisexec.services.fencing.power_status import PowerStatus
@@ -52,6 +52,7 @@ class Fences:
             is_kept_off=self._is_kept_off,
             needs_proof=self._needs_proof,
         )
+        self.fencing.silent.on_silent = self._on_silent
         self.unfencing = Unfencing(monitor.tasks, monitor.metadata)
         self.power_status = PowerStatus(context, self.fencing, self._power_status_candidates, update)
         self.boot_wait = monitor.boot_wait
@@ -122,6 +123,7 @@ class Fences:
         if change.transitional:
             self._left = change.left
         else:
+            self.fencing.silent.forget(change.members)
             self._note_departures(change._replace(left=self._left))
 
     def _note_departures(self, change: Configuration) -> None:
@@ -198,6 +200,10 @@ class Fences:
         if is_off:
             self.monitor.note_departure(nodeid, Departure.FENCED)
         self._give_proof(nodeid, is_off=is_off)
+
+    def _on_silent(self, nodeid: int, level: Level) -> None:
+        self.fencing.on_silent(nodeid, level)
+        self._update()
 
     def _give_proof(self, nodeid: int, *, is_off: bool) -> None:
         if is_off:
@@ -286,13 +292,23 @@ class Fences:
         starts = candidates if is_fencer else {}
         if not decision.is_deciding:
             in_grace = {nodeid: self.name_of(nodeid) for nodeid in starts if self.grace(nodeid)}
-            self.power_status.ask_about(in_grace)
             expired = self._unproven() - starts.keys() if is_fencer else set()
             due = {nodeid: self.name_of(nodeid) for nodeid, start in starts.items() if start <= context.now}
+            self._ask_devices(in_grace, due, starts.keys())
             self.fencing.set_targets(due, self._delay, expired)
         if is_fencer:
             self.failed_stops.fence(to_remove)
         return min((start for start in starts.values() if start > context.now), default=inf)
+
+    def _ask_devices(self, in_grace: dict[int, str], due: dict[int, str], targets: Set[int]) -> None:
+        """Ask about the nodes in their grace period. A pair also has to know that the devices answer."""
+        if self.is_two_node:
+            self.power_status.ask_about({})
+            # The first query begins while the peer still counts as a member.
+            self.fencing.silent.follow(in_grace | due, targets | self._facts.ring.members)
+        else:
+            self.power_status.ask_about(in_grace)
+            self.fencing.silent.stop()
 
     def _is_kept_off(self, nodeid: int) -> bool:
         """Return True if an unfinished fence must not power a node on again yet.

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, Protocol
 from aisexec.services.base.programs import Command
 from aisexec.services.fencing.device_tests import TEST_COMPONENT
 from aisexec.services.fencing.fence_agents import ALREADY_OFF, IS_OFF, IS_ON, UNFENCING, read_agent
-from aisexec.services.fencing.fencer import QUERY_COMPONENT
+from aisexec.services.fencing.power_query import QUERY_COMPONENT
 from aisexec_tools.sim.cluster.fence_hardware import FenceHardware, SlowOff
 from aisexec_tools.sim.cluster.machine import host_name
 
@@ -81,6 +81,8 @@ class FenceDevices:
         """The values of the option `ip` whose devices answer no node, like a board without power."""
         self.agent_timeout = 20.0
         """The seconds for which an agent repeats a request before it fails."""
+        self.asks_first = False
+        """True if an agent asks for the status before it sends `off`, as those of fence-agents do."""
         self.was_broken = False
         """True if a plan has ever set `fails` or `lies`."""
         self.switched: list[tuple[str, str]] = []

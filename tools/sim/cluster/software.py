@@ -206,14 +206,26 @@ class Software:
     # Fencing.
 
     def _fence(self, process: Process) -> None:
-        self._send_request(process, self._node.world.fence_devices.agent_timeout)
+        devices = self._node.world.fence_devices
 
-    def _send_request(self, process: Process, time_left: float) -> None:
+        def send(on_arrival: Callable[[], None]) -> None:
+            self._send_request(process, devices.agent_timeout, on_arrival)
+
+        def perform() -> None:
+            self._perform_request(process)
+
+        if devices.asks_first and Action.of(fence_command(process)).action == "off":
+            send(lambda: process.after(devices.delay, lambda: send(perform)))
+        else:
+            send(perform)
+
+    def _send_request(self, process: Process, time_left: float, on_arrival: Callable[[], None]) -> None:
         """Repeat an agent's request until it reaches the device, or the agent gives up."""
         if not self._node.world.fence_devices.is_lost(fence_command(process), self._node.incarnation[0]):
-            self._perform_request(process)
+            on_arrival()
         elif time_left > 0:
-            process.after(REPEAT_INTERVAL, lambda: self._send_request(process, time_left - REPEAT_INTERVAL))
+            rest = time_left - REPEAT_INTERVAL
+            process.after(REPEAT_INTERVAL, lambda: self._send_request(process, rest, on_arrival))
         else:
             process.exit(FAILED, "Connection timed out")
 

@@ -170,11 +170,13 @@ class RehearsedCluster(Network):
         amf = cast("Amf", best.executive.services[Amf.id])
         if not self._is_quorate(best):
             return Cause.QUORUM
-        if self.fence_failed:
+        ledger = cast("Ledger", best.executive.services[Ledger.id])
+        # A pair sends no `off` to a device that does not answer.
+        if self.fence_failed or any(map(ledger.fences.fencing.silent.problems, self.nodes)):
             return Cause.FENCE
         if self.subject.two_node and len(amf.table.present) < len(self.nodes):
             return Cause.PEER
-        awaited = cast("Ledger", best.executive.services[Ledger.id]).decision.awaited(Use.SERVICES)
+        awaited = ledger.decision.awaited(Use.SERVICES)
         is_held_back = not all(map(amf.table.permits, self.group(label).instances))
         if is_held_back and Release.OPERATOR in map(amf.health.release_of, awaited):
             return Cause.PROOF
