@@ -18,7 +18,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
 from tests.harness.name_service import NameService
-from tests.harness.node import ROOT, Node
+from tests.harness.node import ROOT, AisexecNode, Node
+from tests.harness.released import released
 from tests.harness.wait import wait_until
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.executed]
@@ -73,6 +74,11 @@ def calls(node: Node) -> list[str]:
 def wait_for_calls(node: Node, name: str, count: int) -> None:
     wanted = calls(node).count(name) + count
     wait_until(lambda: calls(node).count(name) >= wanted, TIMEOUT, lambda: node.log.text(0))
+
+
+def assert_normal_priority(node: Node) -> None:
+    recorded = (node.run_dir / "calls").read_text().splitlines()
+    assert {line.partition(" ")[2] for line in recorded} == {f"0 {os.SCHED_OTHER}"}
 
 
 def start(cluster: Cluster) -> None:
@@ -133,8 +139,7 @@ def test_daemon_restarts_within_its_lease_on_a_busy_node(
     assert [calls(one).count("run") for one in cluster.nodes.values()] == [1, 0], node.log.text(mark)
     assert node.stop() == 0
     assert {"stop", "stopped"} <= {*calls(node)}
-    recorded = (node.run_dir / "calls").read_text().splitlines()
-    assert {line.partition(" ")[2] for line in recorded} == {f"0 {os.SCHED_OTHER}"}
+    assert_normal_priority(node)
 
 
 @pytest.mark.needs("priority")
@@ -170,3 +175,26 @@ def test_service_keeps_running_and_stops_while_ldap_hangs(new_cluster: NewCluste
     assert calls(node).count("stop") > stops
     assert "timed out" not in node.run([AISCTL, "service", "history"])
     assert not fence.off
+
+
+@pytest.mark.needs("mounts", "priority", "other users")
+def test_guard_of_the_previous_release_passes_on_no_priority_and_learns_the_accounts(
+    new_cluster: NewCluster, tmp_path: Path
+) -> None:
+    ldap = NameService(tmp_path / "ldap")
+    cluster = new_pair(new_cluster, Fence(tmp_path), sched_rr=False)
+    node = cluster[1]
+    assert isinstance(node, AisexecNode)
+    node.install(released())
+    node.wrap = lambda command: [*ldap.enter, "nice", "--adjustment=-40", *command]
+    start(cluster)
+    node.signal(signal.SIGRTMIN)
+    node.wait()
+    node.install(None)
+    node.start()
+    node.log.wait_for("guard has upgraded itself", TIMEOUT)
+    wait_for_calls(node, "check", 2)
+    ldap.hang()
+    wait_for_calls(node, "check", 3)
+    assert calls(node).count("run") == 1
+    assert_normal_priority(node)
