@@ -64,14 +64,16 @@ class Offers:
         if ledger is None or ledger.decision.is_deciding:
             return
         settings = totem.core.configured
-        is_offered = settings.early_consensus and ledger.members == set(totem.members)
+        all_have_ledger = ledger.members == set(totem.members)
+        is_offered = settings.early_consensus and all_have_ledger
         token_ms = round(settings.offered_token * 1000) if is_offered else 0
         if token_ms != self._sent_ms:
             self._send(token_ms)
         if self._links is not None:
-            # At the usual ping rate, an outage would outlast the token timeout even if the network's did not.
+            # At the usual ping rate, the links would come back up to three quarters of a token timeout after
+            # the network. That can cost a node its membership, with or without early consensus.
             interval = INTERVAL_TICKS * tick_of(settings.offered_token)
-            self._links.retry_unreachable(interval if is_offered else None)
+            self._links.retry_unreachable(interval if all_have_ledger else None)
         is_same = (self._delivered_ms.get(nodeid) == token_ms for nodeid in totem.members)
         totem.use_early_consensus(is_offered and all(is_same))
 

@@ -44,6 +44,11 @@ RESEND_ROTATIONS: Final = 4
 RESEND_MIN: Final = 0.005
 """The minimum token retransmission timeout in seconds. It allows for a member that waits for a CPU."""
 
+RESEND_OVERDUE: Final = 0.25
+"""The longest pause in seconds between two retransmissions of a token, if all members run aisexec.
+After a short network outage, the ring stands still until the next retransmission.
+"""
+
 RESEND_FORMING: Final = 0.02
 """The longest token retransmission timeout in seconds while a ring forms and begins to renew leases.
 With a doubling timeout, one lossy node would delay the renewal until the others' services stop.

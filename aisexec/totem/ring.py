@@ -21,6 +21,7 @@ from aisexec.totem.limits import (
     FRAME_SIZE_MAX,
     OVERSIZED_FRAMES_MAX,
     PROCESSOR_COUNT_MAX,
+    RESEND_OVERDUE,
     RETRANSMIT_REPORT_INTERVAL,
     RING_SEQ_JUMP_MAX,
     SAFE_FRAME_SIZE,
@@ -514,7 +515,8 @@ def _on_token_retransmit_timeout(core: Core) -> None:
         core.repeat_hold_cancel()
         core.resend_token()
         core.resend_after = min(2 * core.resend_after, core.settings.token_retransmit)
-        core.arm(Timer.TOKEN_RETRANSMIT, core.resend_delay())
+        delay = core.resend_delay()
+        core.arm(Timer.TOKEN_RETRANSMIT, min(delay, RESEND_OVERDUE) if core.wide else delay)
 
 
 def _on_hold_timeout(core: Core) -> None:
