@@ -375,11 +375,12 @@ class Amf(Service):
 
     @property
     def wants_token(self) -> bool:
-        return self._outbox.waits_for_room
+        return self._outbox.waits_for_room or self._fitness.wants_token
 
     def on_token_passed(self) -> None:
         if self._outbox.waits_for_room:
             self._outbox.flush()
+        self._fitness.on_token_passed()
 
     # Delivered messages.
 

@@ -50,6 +50,8 @@ class NodeFitness:
         self._mounted: set[str] = set()
         """The services of which some node has mounted a disk outside cluster control."""
         self._is_guard_ready = False
+        self.wants_token = False
+        """True while a probe may be waiting for `on_token_passed`."""
         self.load()
 
     def load(self) -> None:
@@ -83,6 +85,9 @@ class NodeFitness:
             return any(self._neighbours.units[unit].running for unit in self._users[check])
 
         def on_result() -> None:
+            if probe.wants_token:
+                self.wants_token = True
+                self._host.context.want_token()
             if check.address and not probe.is_settled:
                 return  # nothing has changed, so avoid a report's pass over all addresses of the unit
             cluster = self._host.table.cluster
@@ -120,6 +125,15 @@ class NodeFitness:
         for probe in self._probes.values():
             probe.start()
         self._missing.query(self._systemd_units())
+
+    def on_token_passed(self) -> None:
+        """Report the new failures that the other nodes can now act on."""
+        if not self.wants_token:
+            return
+        for probe in self._probes.values():
+            probe.on_token_passed()
+        self.wants_token = any(probe.wants_token for probe in self._probes.values())
+        self._report_some(self._checks)
 
     def on_unit_failed(self, unit: int) -> None:
         """Find out whether a unit has failed because one of its systemd units has been removed."""
@@ -171,7 +185,11 @@ class NodeFitness:
         # A node that is assumed to be fit would get a failback while it waits for its link checks.
         if any(probe.problem is None for probe in probes) and not (is_mounted and assumed is FIT):
             return
-        fitness = self._fitness(unit)
+        checks = self._checks[number]
+        fitness = self._fitness(unit, checks)
+        if fitness.rank > table.fitness.get(number, FIT).rank:
+            # A failure that the table already has stays there until its check has recovered.
+            fitness = self._fitness(unit, [one for one in checks if not self._probes[one].may_have_ended])
         fitness = fitness._replace(
             reason=_as_sent(fitness.reason),
             not_leading=_as_sent(self._role_problem(group.leader_check)),
@@ -209,7 +227,7 @@ class NodeFitness:
             return no_result(check.name)
         return probe.problem and f"node check {check.name} fails: {probe.last_failure}"
 
-    def _fitness(self, unit: Unit) -> Fitness:
+    def _fitness(self, unit: Unit, heeded: Iterable[NodeCheck]) -> Fitness:
         local = self._neighbours.units[unit.number]
         for component in unit.components:
             if not (state := self._missing.states.get(component.systemd_unit)):
@@ -223,7 +241,7 @@ class NodeFitness:
                 return Fitness(
                     Shortfall.NOT_INSTALLED, 0, f"{component.systemd_unit} {MISSING_STATES[state]}"
                 )
-        failed = [(check, self._probes[check].problem or "") for check in self._checks[unit.number]]
+        failed = [(check, self._probes[check].problem or "") for check in heeded]
         failed = [(check, problem) for check, problem in failed if problem]
         if not failed:
             return FIT

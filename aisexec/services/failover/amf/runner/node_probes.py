@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
+from enum import Enum
 from functools import partial
+from math import inf
 from typing import Final
 
 from aisexec.config.types.cluster import NodeCheck
@@ -30,11 +32,25 @@ KILLS_REPORTED_AFTER: Final = 3
 MISSING_UNIT_INTERVAL: Final = 10.0
 """Seconds between tests of whether a missing systemd unit has been installed."""
 
+FLAPPING_TIME: Final = 10.0
+"""A link that goes down within this many seconds after the end of a failure is flapping."""
+
+
+class Confirmation(Enum):
+    """What a new failure under a running service waits for, before it may move that service."""
+
+    DONE = "nothing"
+    ROTATION = "a rotation of the token, which shows that the other nodes could act on it"
+    RESULT = "another result, because the ring stood still during the last one"
+
 
 class Probe:
     """Runs one node check. Calls `on_result` after each result.
 
     The verdict changes after `fall` consecutive failures or `rise` consecutive successes.
+
+    The fault that fails a check may also cut the node off. The other nodes could then act on the failure only
+    after it has ended, so `may_have_ended` tells the caller to leave it out of its report.
     """
 
     def __init__(
@@ -63,6 +79,13 @@ class Probe:
         self._argv = own_checks.substituted(check.argv)
         self._has_logged_fallback = False
         self._link_problem = ""
+        self._link_returned_at = -inf
+        """When the link last came back while it counted as failed."""
+        self._is_flapping = False
+        """True if the link last went down within FLAPPING_TIME of that."""
+        self._confirmation = Confirmation.DONE
+        self._failed_at = -inf
+        """When the verdict last changed to a failure."""
         self._kills = 0
         """The number of consecutive runs after which the guard has killed processes."""
 
@@ -76,8 +99,33 @@ class Probe:
 
     @property
     def is_settled(self) -> bool:
-        """True if the latest result agrees with the verdict, and no result of `check_again` is pending."""
-        return self.problem is not None and not self._streak and not self._results_due
+        """True if the latest result agrees with the verdict, and no result or confirmation is pending."""
+        is_pending = self._streak or self._results_due or self._confirmation is not Confirmation.DONE
+        return self.problem is not None and not is_pending
+
+    @property
+    def may_have_ended(self) -> bool:
+        """True while a failure must not move a running service. A flapping link gets no such patience."""
+        if not self.problem or self._is_flapping:
+            return False
+        is_link_back = not self._check.argv and self._streak > 0
+        return (is_link_back or self._confirmation is not Confirmation.DONE) and self._is_serving()
+
+    @property
+    def wants_token(self) -> bool:
+        """True while a new failure waits for `on_token_passed`."""
+        return self._confirmation is Confirmation.ROTATION
+
+    def on_token_passed(self) -> None:
+        """Confirm a new failure once all members have had the token, or else have its command repeated."""
+        context = self._host.context
+        if not self.wants_token or context.rotation_began_at < self._failed_at:
+            return
+        self._confirmation = Confirmation.DONE
+        # The kernel reports the return of a link, but a command's result can be as old as the outage.
+        if self._check.argv and context.standstill_at > self._failed_at - self._check.timeout:
+            self.check_again()
+            self._confirmation = Confirmation.RESULT
 
     def start(self) -> None:
         """Start checking. This is called again whenever the guard has dropped all requests."""
@@ -184,6 +232,11 @@ class Probe:
         self._count(describe_failure(result) if result.status or result.timed_out else "")
 
     def _on_link(self, event: Watched) -> None:
+        now = self._host.context.now
+        if event.problem and not self._link_problem:
+            self._is_flapping = now < self._link_returned_at + FLAPPING_TIME
+        elif self.problem and self._link_problem and not event.problem:
+            self._link_returned_at = now
         self._link_problem = event.problem
         self._host.dispatcher.cancel(self._request)
         self._count(event.problem)
@@ -203,7 +256,11 @@ class Probe:
         # While a command keeps failing, its first output is kept as the reason, because each new reason would
         # be multicast. Only the reason of a link check is updated.
         is_update = not self._streak and not check.argv
+        if self._confirmation is Confirmation.RESULT and problem:
+            self._confirmation = Confirmation.DONE
         if is_urgent or is_update or self._streak >= (check.fall if problem else check.rise):
+            if bool(problem) != bool(self.problem):
+                self._on_new_verdict(has_failed=bool(problem))
             self.problem = problem
             self._streak = 0
             self._results_due = 0
@@ -211,6 +268,12 @@ class Probe:
         needs_timer = check.argv or self._streak
         self._request = self._host.dispatcher.call_later(self._run, check.period) if needs_timer else 0
         self._on_result()
+
+    def _on_new_verdict(self, *, has_failed: bool) -> None:
+        self._confirmation = Confirmation.DONE
+        if has_failed and self._is_serving() and not self._is_flapping:
+            self._confirmation = Confirmation.ROTATION
+            self._failed_at = self._host.context.now
 
 
 class MissingUnits:
