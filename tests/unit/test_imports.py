@@ -199,8 +199,8 @@ MAY_IMPORT: dict[str, set[str]] = {
     },
     # The simulated operator runs the real commands, on clusters with real configuration files.
     "aisexec_tools.sim.operations": {
-        "aisexec.config", "aisexec.journal", "aisexec.loop.compared", "aisexec.services",
-        "aisexec_ipc.waiting", "aisexec_tools.aisctl", "aisexec_tools.common.stored",
+        "aisexec.config", "aisexec.journal", "aisexec.loop.compared", "aisexec.net.knet.settings",
+        "aisexec.services", "aisexec_ipc.waiting", "aisexec_tools.aisctl", "aisexec_tools.common.stored",
         "aisexec_ipc.connection", "aisexec_tools.corosync.quorumtool", "aisexec_tools.sim", *SHARED, *BORDER,
     },
     "aisexec.diagnostics": {

@@ -23,6 +23,7 @@ from aisexec_tools.sim.checkers import (
     left_behind,
     liveness,
     minority_first,
+    needless_stops,
     newcomers,
     next_steps,
     notices,
@@ -55,7 +56,7 @@ Checker = Callable[[History], None]
 
 _OF_EDITS: tuple[Checker, ...] = (one_holder.check, undisturbed.check, unrelated.check, newest_data.check)
 
-WITH_EDITS: tuple[Checker, ...] = (*_OF_EDITS, invariants.check)
+WITH_EDITS: tuple[Checker, ...] = (*_OF_EDITS, invariants.check, needless_stops.check)
 """The checkers for a plan that edits amf.conf. The other checkers of AMF know services by their names."""
 
 ALL: tuple[Checker, ...] = (
@@ -89,6 +90,7 @@ ALL: tuple[Checker, ...] = (
     bad_lines.check,
     ledger_progress.check,
     short_outages.check,
+    needless_stops.check,
     newcomers.check,
     rolling_restart.check,
     slow_fences.check,

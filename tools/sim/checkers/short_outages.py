@@ -33,7 +33,7 @@ def check(history: History) -> None:
     """Check the time from the beginning of each outage until the node would have been replaced."""
     for outage, until in judged(history):
         for record in (one for one in history.records if outage.begin <= one.at < until):
-            if isinstance(record, Notified) and _is_loss(record):
+            if isinstance(record, Notified) and is_loss(record):
                 what = " ".join((LOSSES[record.event], *map(str, record.content[:1])))
                 text = (
                     f"{name(record.incarnation)} {what}, although the outage at {outage.begin:.3f} took only"
@@ -42,7 +42,8 @@ def check(history: History) -> None:
                 raise Violation(PROPERTY, text, (record,))
 
 
-def _is_loss(record: Notified) -> bool:
+def is_loss(record: Notified) -> bool:
+    """Return True if an event is the end of a step, a role, a lock or a node's power."""
     if record.event == "ended":  # checks, hooks and fence commands are no services
         return str(record.content[0]).startswith("safComp=")
     return record.event in LOSSES

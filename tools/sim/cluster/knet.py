@@ -5,12 +5,13 @@ Some nodes keep using a failed link for a long time, as libknet does with a link
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Final, cast
 
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.net.knet.core import Burst, Core
+from aisexec.net.knet.link import Link
 from aisexec.net.knet.settings import Crypto, KnetSettings, LinkMode, LinkSettings
 from aisexec.net.knet.view import KnetLinks
 from aisexec_tools.sim.cluster.network import Network
@@ -43,34 +44,37 @@ def address(link: int, nodeid: int) -> str:
     return f"10.{link}.{nodeid >> 8}.{nodeid & 255}"
 
 
-class KnetNode(Node):
+class KnetHost(Node):
     """A node that runs knet. Each simulated datagram starts with its link number."""
 
-    world: KnetNetwork
+    world: KnetCarrier
     core: Core
     _beat_at = float("inf")
+
+    def knet_settings(self) -> KnetSettings:
+        """Return the settings in the node's configuration file."""
+        raise NotImplementedError
+
+    def address_of(self, link: int, nodeid: int) -> str:
+        """Return the address from which a node's datagrams come."""
+        raise NotImplementedError
 
     def start(self) -> None:
         """Create a fresh knet instance and start the node."""
         if not self.up:
             now = self.local(self.world.now)
-            settings = self.world.settings_of(self.nodeid, self.settings.offered_token)
+            settings = self.knet_settings()
             self.core = Core(settings, dict.fromkeys(LINKS, MTU), now, self.world.random.randbytes)
             self.links = KnetLinks(lambda: self.core, lambda: self.local(self.world.now))
             self.options = self.read_options()
         super().start()
         self._schedule_beat()
 
-    def read_options(self) -> ExecutiveOptions:
-        """Return the node's options with the cluster's current key."""
-        return replace(self.options, crypto=self.world.crypto)
-
     def reconfigured(self) -> None:
-        """Apply the reloaded key to the links."""
-        self.options = replace(self.options, crypto=self.executive.options.crypto)
-        crypto = self.options.crypto
-        assert isinstance(crypto, Crypto)
-        settings = replace(self.core.settings, crypto=crypto)
+        """Apply the reloaded settings to the links."""
+        self._reconfigure_links(self.knet_settings())
+
+    def _reconfigure_links(self, settings: KnetSettings) -> None:
         late = self.core.reconfigure(settings, dict.fromkeys(LINKS, MTU), self.local(self.world.now))
         self._flush()
         for frame, _ in late:
@@ -87,7 +91,7 @@ class KnetNode(Node):
             if not datagram:
                 continue
             link = datagram[0] % len(LINKS)  # the byte may be corrupted
-            source = address(link, self.world.nodeid_of[sender])
+            source = self.address_of(link, self.world.nodeid_of[sender])
             whole += [(frame, sender) for frame, _ in self.core.receive(link, [(datagram[1:], source)], now)]
         self._flush()
         return whole
@@ -123,15 +127,69 @@ class KnetNode(Node):
         self._flush()
 
 
-class KnetNetwork(Network):
+class KnetCarrier(Network):
+    """A network that carries the frames of KnetHosts in knet's datagrams."""
+
+    def __init__(self, *arguments: object, **options: object) -> None:
+        super().__init__(*arguments, **options)  # type: ignore[arg-type]
+        self.nodeid_of = {name: nodeid for nodeid, name in self.names.items()}
+        self._hosts = cast("Mapping[int, KnetHost]", self.nodes)
+
+    def is_lost(self, source: int, link: Link, datagram: bytes) -> bool:
+        """Return True if a failed link drops the datagram."""
+        return False
+
+    def carry(self, source: int, bursts: list[Burst]) -> None:
+        """Transmit datagrams, except those that a failed link drops."""
+        for burst in bursts:
+            link = burst.link
+            for datagram in burst.datagrams:
+                if link.nodeid in self.nodes and not self.is_lost(source, link, datagram):
+                    self._transmit(source, link.nodeid, bytes([link.number]) + datagram)
+
+    def unicast(self, source: int, target: int, frame: bytes) -> None:
+        if target == source:
+            super().unicast(source, target, frame)
+        else:
+            node = self._hosts[source]
+            self.carry(source, node.core.send([frame], node.local(self.now), target))
+
+    def broadcast(self, source: int, frame: bytes) -> None:
+        node = self._hosts[source]
+        self.carry(source, node.core.send([frame], node.local(self.now)))
+
+
+class KnetNode(KnetHost):
+    """A node of a KnetNetwork, which has no configuration file."""
+
+    world: KnetNetwork
+
+    def knet_settings(self) -> KnetSettings:
+        return self.world.settings_of(self.nodeid, self.settings.offered_token)
+
+    def address_of(self, link: int, nodeid: int) -> str:
+        return address(link, nodeid)
+
+    def read_options(self) -> ExecutiveOptions:
+        """Return the node's options with the cluster's current key."""
+        return replace(self.options, crypto=self.world.crypto)
+
+    def reconfigured(self) -> None:
+        """Apply the reloaded key to the links."""
+        self.options = replace(self.options, crypto=self.executive.options.crypto)
+        crypto = self.options.crypto
+        assert isinstance(crypto, Crypto)
+        self._reconfigure_links(replace(self.core.settings, crypto=crypto))
+
+
+class KnetNetwork(KnetCarrier):
     """A network in which one link at a time fails: completely, in one direction, or for large packets."""
 
     nodes: dict[int, KnetNode]  # type: ignore[assignment]  # the same, and more
     node_type = KnetNode
 
     def __init__(self, *arguments: object, **options: object) -> None:
-        super().__init__(*arguments, **options)  # type: ignore[arg-type]
-        self.nodeid_of = {name: nodeid for nodeid, name in self.names.items()}
+        super().__init__(*arguments, **options)
         self.failures = 0
         self.crypto = self._make_key()
         self.mode = self.random.choice(MODES)
@@ -194,25 +252,7 @@ class KnetNetwork(Network):
         self._lost = (-1, 0, 0, 0)
         self._later_fail()
 
-    # Datagrams.
-
-    def carry(self, source: int, bursts: list[Burst]) -> None:
-        """Transmit datagrams, except those that the failed link drops."""
+    def is_lost(self, source: int, link: Link, datagram: bytes) -> bool:
         number, sender, target, least = self._lost
-        for burst in bursts:
-            link = burst.link
-            concerned = link.number == number and sender in (0, source) and target in (0, link.nodeid)
-            for datagram in burst.datagrams:
-                if link.nodeid in self.nodes and not (concerned and len(datagram) + 28 > least):
-                    self._transmit(source, link.nodeid, bytes([link.number]) + datagram)
-
-    def unicast(self, source: int, target: int, frame: bytes) -> None:
-        if target == source:
-            super().unicast(source, target, frame)
-        else:
-            node = self.nodes[source]
-            self.carry(source, node.core.send([frame], node.local(self.now), target))
-
-    def broadcast(self, source: int, frame: bytes) -> None:
-        node = self.nodes[source]
-        self.carry(source, node.core.send([frame], node.local(self.now)))
+        is_concerned = link.number == number and sender in (0, source) and target in (0, link.nodeid)
+        return is_concerned and len(datagram) + 28 > least

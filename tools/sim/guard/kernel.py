@@ -11,7 +11,7 @@ from aisexec_guard.core.unit_names import unit_stopped_by
 from aisexec_guard.protocol import UNKNOWN_STATUS, UNMOUNTER, Ended, Unwatch, Watched, WatchLink, WatchUnit
 from aisexec_tools.sim.guard.machine import Clock, Machine, Thing
 from aisexec_tools.sim.guard.mounts import Mounts
-from aisexec_tools.sim.guard.network import Network
+from aisexec_tools.sim.guard.network import DEFAULT_DEVICE, Network
 from aisexec_tools.sim.guard.processes import Group, Process, Program
 from aisexec_tools.sim.guard.systemd import Systemd, Unit
 
@@ -218,7 +218,7 @@ class FakeKernel(Machine):
                     self._on_unit_stopped(unit)
             case WatchLink():
                 self._watches[request.number] = request
-                if effect.is_repeated or (request.device or request.address) in self.dead_links:
+                if effect.is_repeated or self._is_dead(request):
                     self._report_link(request)
 
     def _on_unit_stopped(self, unit: Unit) -> None:
@@ -233,11 +233,17 @@ class FakeKernel(Machine):
         if is_up is (link in self.dead_links):
             self.dead_links ^= {link}
             for watch in self._watches.values():
-                if isinstance(watch, WatchLink) and (watch.device or watch.address) == link:
+                if isinstance(watch, WatchLink) and link in _names_of(watch):
                     self._report_link(watch)
 
+    def _is_dead(self, watch: WatchLink) -> bool:
+        return not self.dead_links.isdisjoint(_names_of(watch))
+
     def _report_link(self, watch: WatchLink) -> None:
-        link = watch.device or watch.address
-        self.post(
-            Observed(Watched(watch.number, f"{link} has no carrier" if link in self.dead_links else ""))
-        )
+        problem = f"{watch.device or watch.address} has no carrier" if self._is_dead(watch) else ""
+        self.post(Observed(Watched(watch.number, problem)))
+
+
+def _names_of(watch: WatchLink) -> tuple[str, ...]:
+    """Return the names of a link. A virtual IP without a device is on DEFAULT_DEVICE."""
+    return (watch.device,) if watch.device else (watch.address, DEFAULT_DEVICE)

@@ -71,6 +71,7 @@ class EditedSimulation(OperatedSimulation):
 
         def act() -> None:
             self.site.mark(None, "fault", " ".join((step.verb, *step.arguments)))
+            self.site.history.steps.append((self.site.now, step.verb, step.arguments))
             if step.verb in FILE_VERBS:
                 self._draft.edit(step.verb, step.arguments)
             else:

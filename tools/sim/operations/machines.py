@@ -10,6 +10,7 @@ from aisexec.config.types.options import FileTask
 from aisexec_tools.sim.cluster.fence_devices import Action, FenceDevices
 from aisexec_tools.sim.cluster.network import Network
 from aisexec_tools.sim.cluster.node import Node
+from aisexec_tools.sim.guard.network import DEFAULT_DEVICE
 from aisexec_tools.sim.operations import files
 from aisexec_tools.sim.operations.logbook import Fenced
 from aisexec_tools.sim.plans.plan import Plan, PlanError
@@ -23,7 +24,7 @@ class ConfiguredNode(Node):
         super().__init__(*arguments)
         self.texts: dict[str, str] = {}
         """The configuration files by name. They are on another disk than the state directory."""
-        self.is_destroyed = self.is_isolated = self.is_full = False
+        self.is_destroyed = self.is_full = False
         self.filled_at = -inf
         """The time at which the disk last became full."""
         self.powered, self.programs_end_timeout = False, None
@@ -32,6 +33,15 @@ class ConfiguredNode(Node):
     @property
     def name(self) -> str:
         return files.name_of(self.nodeid)
+
+    @property
+    def is_isolated(self) -> bool:
+        """True while the cable is out that carries the cluster's frames and the virtual IPs."""
+        return DEFAULT_DEVICE in self.guard.kernel.dead_links
+
+    @is_isolated.setter
+    def is_isolated(self, is_isolated: bool) -> None:
+        self.guard.kernel.set_carrier(DEFAULT_DEVICE, is_up=not is_isolated)
 
     @property
     def can_start(self) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from aisexec.icmap import text
 from aisexec_tools.sim.cluster.run import EVENTS_MAX, Simulation
 from aisexec_tools.sim.operations.chores import Chores
+from aisexec_tools.sim.operations.knet_site import KnetSite
 from aisexec_tools.sim.operations.machines import Site
 from aisexec_tools.sim.operations.operator import Operator
 from aisexec_tools.sim.operations.probes import Probes
@@ -21,7 +22,8 @@ class OperatedSimulation(Simulation):
     def __init__(self, plan: Plan, *, trace: bool, events_max: int = EVENTS_MAX) -> None:
         assert plan.setup is not None
         self.plan, self.events_max = plan, events_max
-        self.network = self.site = site = Site(plan, events_max, traced=trace)
+        kind = KnetSite if plan.network.knet else Site
+        self.network = self.site = site = kind(plan, events_max, traced=trace)
         self.settings, self.terminal = site.first.settings, Terminal(site)
         history, quorum = site.history, site.first.options.quorum
         history.keys = {**site.first.keys, **({DISK_KEY: text("mount")} if plan.setup.disk else {})}

@@ -32,6 +32,7 @@ from aisexec_tools.sim.plans.snapshots import with_snapshot
 from aisexec_tools.sim.plans.staged_heals import draw_staged_heal
 from aisexec_tools.sim.plans.step import Step, Times
 from aisexec_tools.sim.plans.store_work import faults_for_store, with_store_work
+from aisexec_tools.sim.plans.survivals import draw_survivals
 from aisexec_tools.sim.plans.unlisted import profile_to_unlist, without_nodelist
 from aisexec_tools.sim.plans.world import draw_world
 from aisexec_tools.sim.services.registry import SERVICES
@@ -62,6 +63,7 @@ PROFILES = {
     "operator": "an operator changes a cluster from `aisctl init`, and then follows its status",
     "edits": "amf.conf is edited during maintenance, slow and failed stops, restarts and node losses",
     "lines": "one line loses single datagrams or all long frames; delivery is judged while that lasts",
+    "survivals": "clusters from `aisctl init`, and only disturbances that must cost no service, lock or node",
 }
 
 _FOR_SERVICES = {
@@ -166,6 +168,8 @@ def _draw_with_variations(seed: int, nodes: int | None, profile: str) -> Plan:
         return draw_edits(seed, nodes)
     if profile == "operator":
         return draw_operations(seed, nodes)
+    if profile == "survivals":
+        return draw_survivals(seed, nodes)
     if profile == "lines":
         return draw_bad_line(seed, nodes)
     plan = with_drawn_early_token(_draw_plan(seed, nodes, profile))

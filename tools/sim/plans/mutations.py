@@ -46,7 +46,7 @@ from aisexec_tools.sim.durable.mutations import MUTATIONS as DURABLE_MUTATIONS
 from aisexec_tools.sim.edits.mutations import MUTATIONS as EDIT_MUTATIONS
 from aisexec_tools.sim.guard.mutations import MUTATIONS as GUARD_MUTATIONS
 from aisexec_tools.sim.operations.mutations import MUTATIONS as OPERATOR_MUTATIONS
-from aisexec_tools.sim.plans import ledger_faults
+from aisexec_tools.sim.plans import ledger_faults, needless_faults
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 from aisexec_tools.sim.services.registry import SERVICES
 
@@ -55,6 +55,7 @@ mutation = MUTATIONS.add
 for _service in SERVICES.values():
     MUTATIONS.update(_service.mutations)
 MUTATIONS.update(ledger_faults.MUTATIONS)
+MUTATIONS.update(needless_faults.MUTATIONS)
 MUTATIONS.update(DURABLE_MUTATIONS)
 MUTATIONS.update(GUARD_MUTATIONS)
 MUTATIONS.update(OPERATOR_MUTATIONS)

@@ -55,7 +55,7 @@ OPERATOR_VERBS: dict[str, str] = {
     "spare": "NODE: the machine is not in the cluster until it is added",
     "voter": f"NODE {'|'.join(VOTER_FILES)}: the node runs no services, and starts with such files",
     "destroy": "NODE: lose the machine permanently",
-    "cable": "NODE out|in: disconnect the node from the cluster network, or reconnect it",
+    "cable": "NODE out|in: pull the node's network cable, which also drops the carrier, or plug it in",
     "space": "NODE full|free: fill the node's state disk, or free space on it",
     "board": "NODE broken|repaired: make the node's fence device unreachable, or repair it",
     "reinstall": "NODE: power the machine off, and start it with an empty state directory",
@@ -188,7 +188,7 @@ class NetworkProfile:
     sealed: float = 0.0
     """1 if nodes authenticate frames, and so reject corrupted and replayed ones."""
     knet: float = 0.0
-    """1 if nodes use knet with two links, one of which fails at random."""
+    """1 if nodes use knet with two links, one of which fails at random; with `init`, as their files say."""
     drift: float = 0.0
     """The maximum fraction by which a node's clock runs fast or slow."""
 

@@ -4,7 +4,7 @@ from math import inf
 from types import SimpleNamespace
 
 from aisexec.services.durable.view_change import EPOCH_RINGS
-from aisexec_tools.sim.checkers import boot_time, rolling_restart, slow_fences
+from aisexec_tools.sim.checkers import boot_time, needless_stops, rolling_restart, slow_fences
 from aisexec_tools.sim.cluster.boots import BOOTS, FENCED_IN_BOOT
 from aisexec_tools.sim.cluster.fence_hardware import SlowOff
 from aisexec_tools.sim.cluster.history import Ended, History, Notified, Regular, Snapshot
@@ -102,7 +102,38 @@ def slow_off(returns_at):
     return three_nodes(records=[ring(10, (1, 2)), ring(returns_at, NODES, joined=(3,))], slow_offs=[off])
 
 
+def loss_after(event, *steps):
+    """Return a history in which node 1 runs a step, and has a loss at the time 20."""
+    step = ("safComp=unit,safApp=db",)
+    records = [Notified(1, (1, 0), 0, "runs", step), Notified(20, (1, 0), 0, event, step)]
+    timed = [(float(at), verb, tuple(rest)) for at, verb, *rest in map(str.split, steps)]
+    return three_nodes(records=records, steps=timed, edits=Observations([(0, {"db": Service(("unit1",))})]))
+
+
+def cable(back_at):
+    return loss_after("ended", "14 cable 1 out", f"{back_at} cable 1 in")
+
+
+def flapping(back_at):
+    """Return a history whose second outage, at the time 18, follows one that has ended at `back_at`."""
+    return loss_after("ended", "5 cable 1 out", f"{back_at} cable 1 in", "18 cable 1 out", "19 cable 1 in")
+
+
 PAIRS = {
+    "moved after a short outage": (needless_stops, cable(19), cable(18)),
+    "moved by a link that does not flap": (needless_stops, flapping(9), flapping(7)),
+    "a lock lost to a slow merge": (
+        needless_stops, loss_after("lost", "9 slow-sync 2 cmap 9"), loss_after("lost", "9 slow-sync 2 msg 9")
+    ),
+    "a lock lost to another node's restart": (
+        needless_stops, loss_after("lost", "19 restart 1 1"), loss_after("lost", "19 restart 2 1")
+    ),
+    "stopped by an idle node's loss": (
+        needless_stops, loss_after("ended", "9 unplug 2", "10 unplug 3"), loss_after("ended", "9 unplug 2")
+    ),
+    "fenced for an idle node's loss": (
+        needless_stops, loss_after("off", "9 crash 1"), loss_after("off", "9 crash 2")
+    ),
     "unmounted by a probe": (foreign_mounts, foreign_mount("off"), foreign_mount(foreign_mounts.UNMOUNTED)),
     "fenced while it boots": (boot_time, late_boot(fenced_at=320), late_boot(fenced_at=30)),
     "an off outlasts the return": (slow_fences, slow_off(returns_at=50), slow_off(returns_at=30)),

@@ -1,0 +1,25 @@
+"""Planted faults for the checker "needless stops". Each takes out the fix of a fault that real nodes had."""
+
+from __future__ import annotations
+
+from aisexec.net.knet.view import KnetLinks
+from aisexec.services.failover.amf.runner.node_probes import Probe
+from aisexec_tools.sim.checkers.needless_stops import PROPERTY
+from aisexec_tools.sim.plans.mutation import Mutations, Patches
+
+MUTATIONS = Mutations("survivals")
+
+
+@MUTATIONS.add("old-link-failure", "a node reports the failure of a link that is back", PROPERTY)
+def _old_link_failure() -> Patches:
+    return [(Probe, "may_have_ended", False), (Probe, "_on_new_verdict", lambda self, has_failed: None)]
+
+
+@MUTATIONS.add("link-failure-queued", "a report waits in the send queue until the link is back", PROPERTY)
+def _link_failure_queued() -> Patches:
+    return [(Probe, "_on_new_verdict", lambda self, has_failed: None)]
+
+
+@MUTATIONS.add("slow-pings", "an unreachable node is pinged at the usual rate", PROPERTY)
+def _slow_pings() -> Patches:
+    return [(KnetLinks, "retry_unreachable", lambda self, interval: None)]
