@@ -342,6 +342,11 @@ heal 16
 """
 """Node 1 is active for service `one` and is isolated. The others take over 4.2 s later."""
 
+AMF_TWO_SHUT_DOWN = AMF_CUT_OFF.replace(
+    "5 partition 1/2,3 9", "2 use 1 12 amf\n5 leave 3\n7 amf.stuck 1 12 one 0.3\n7.05 leave 2"
+)
+"""The second shutdown takes quorum away from node 1, where a stop needs a moment."""
+
 AMF_ROLES = """
 seed 1
 nodes 1 2
@@ -694,6 +699,7 @@ SHOWS: dict[str, Plan] = {
     "amf-fence-not-awaited": parse(AMF_FENCE_FAILS),
     "amf-one-supply": parse(AMF_CUT_OFF.replace("seed 1", "seed 15")),
     "amf-not-unfenced": parse(AMF_CUT_OFF.replace("seed 1", "seed 15")),
+    "amf-vote-leaves-early": parse(AMF_TWO_SHUT_DOWN),
     "amf-lets-go": parse(AMF_PARTNER_DIES),
     "amf-standby-forgotten": parse(AMF_STANDBY_FAILS),
     "amf-failure-unheard": parse(AMF_STANDBY_FAILS),

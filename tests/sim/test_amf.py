@@ -203,7 +203,8 @@ def test_status_history_and_what_if_describe_the_service(cluster):
     ]
     (row,) = cluster.what_if("alpha")
     assert (row.label, row.of, row.note, row.after) == ("web", "alpha", "beta", 4632)
-    assert [row.note for row in cluster.what_if("beta", "gamma")] == ["nobody: there is no quorum"]
+    (row,) = cluster.what_if("beta", "gamma")
+    assert row.note.startswith("nobody: there is no quorum; a shutdown first stops it")
 
 
 def test_reload_affects_only_changed_services(cluster):

@@ -10,6 +10,7 @@ import pytest
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from aisexec.node.leaving import PROGRAMS_END_TIMEOUT
+from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.ledger.charter import Charter, Charters, Voters
 from aisexec.services.ledger.facts import Facts, Memory, Ring
 from aisexec.services.ledger.failed_stops import FailedStops
@@ -125,7 +126,8 @@ def test_member_is_not_dispensable_on_votes_that_may_be_missing():
     def is_dispensable(voters, voted_since=inf):
         memory = Memory(Charters((Charter(voters, 3200),)), has_had_state=True)
         facts = Facts(1, memory, Ring(members=frozenset((1, 2))), voted_since=voted_since)
-        return FailedStops._is_dispensable(SimpleNamespace(_facts=facts, members={2}), 2)
+        context = SimpleNamespace(protocol_level=PROTOCOL_LEVEL)
+        return FailedStops._is_dispensable(SimpleNamespace(_context=context, _facts=facts, members={2}), 2)
 
     pair = Voters(((1, 1), (2, 1)), device=1)
     assert is_dispensable(pair, voted_since=0.0)

@@ -9,6 +9,7 @@ import pytest
 from aisexec.config.types.cluster import Kind
 from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
 from aisexec.icmap import text, u16
+from aisexec.services.failover.amf.admin.what_if import STOPS_FIRST
 from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX, QUIET_TIME
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import ClusterHealth, Health, NodeState, Release
@@ -259,9 +260,9 @@ def tie_breaker(which):
         (2, FENCE, TWO, "beta", Release.FENCE),
         (2, {}, TWO, "nobody until alpha is confirmed off; then beta", Release.OPERATOR),
         (2, {"amf.two_node_takeover": text("yes")}, TWO, "beta", Release.TIME),
-        (2, {}, QuorumOptions(), "nobody: there is no quorum", Release.TIME),
+        (2, {}, QuorumOptions(), f"nobody: there is no quorum; {STOPS_FIRST}", Release.TIME),
         (2, {}, tie_breaker(TieBreaker.HIGHEST), "beta", Release.TIME),
-        (2, {}, tie_breaker(TieBreaker.LOWEST), "nobody: there is no quorum", Release.TIME),
+        (2, {}, tie_breaker(TieBreaker.LOWEST), f"nobody: there is no quorum; {STOPS_FIRST}", Release.TIME),
         (3, {}, None, "beta", Release.TIME),
     ],
 )
@@ -403,7 +404,7 @@ def test_missing_quorum_device_is_named():
         cluster.arbiter.cut_off(nodeid, cluster.now + 4)
     cluster.pass_time(2)
     web = service(cluster)
-    assert (web.state, web.reason.endswith("device does not vote for beta.")) == (Health.DEGRADED, True)
+    assert (web.state, "device does not vote for beta." in web.reason) == (Health.DEGRADED, True)
     assert web.next_step.startswith("Check that corosync-qdevice runs on beta")
     assert cluster.health().warnings[0] == "The quorum device does not vote for alpha, beta."
     cluster.pass_time(4)
@@ -437,7 +438,7 @@ def test_member_without_quorum_is_named_as_the_cause():
     assert (cluster.health("alpha").quorate, cluster.health("beta").quorate) == (True, False)
     cause = "the node has no quorum, because the quorum device does not vote for it"
     assert f"Health: failed. It cannot run on beta: {cause}." in cluster.why("db")
-    assert service(cluster).reason == f"It has no failover target (beta: {cause})."
+    assert service(cluster).reason.startswith(f"It has no failover target (beta: {cause}).")
     cluster.arbiter.heal()
     assert cluster.runs("db", "beta")
 

@@ -172,7 +172,7 @@ def test_status_warns_that_a_node_which_has_left_could_not_be_fenced_again():
         assert "services wait until it is fenced again, but it cannot be fenced" in gamma.reason
         start = Step(Act.START, ("gamma",), subject="UDP port 5405 of 192.0.2.3")
         assert gamma.advice == Advice.of(start) | repair_fence("gamma")
-    assert cluster.what_if("beta")[0].note.endswith("nobody until gamma returns or is confirmed off")
+    assert "nobody until gamma returns or is confirmed off" in cluster.what_if("beta")[0].note
     cluster.node("beta").power_off()
     cluster.pass_time(30)
     cluster.node("beta").start()

@@ -16,6 +16,7 @@ from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER
 from aisexec.services.base.service import Context
 from aisexec.services.corosync.quorum import Forecast
 from aisexec.services.corosync.votequorum.view import quorum_view
+from aisexec.services.fencing.messages import Departure
 from aisexec.services.fencing.policy_warning import PolicyWarning
 from aisexec.services.ledger import changes, settings
 from aisexec.services.ledger.charter import Charters, Use, united
@@ -141,6 +142,12 @@ class Explanations:
             return Obstacle("quorum", returns | confirm_off(*unseen))
         has_vote = not quorum_view(context).device or self._facts.voted_since < inf
         vote = NO_ADVICE if has_vote else Advice.of(act(Act.REPAIR_VOTE, *self._names(ring.members)))
+        departures = self._fences.monitor.departures
+        listed = (node for node in absent if not self.is_removed(node))
+        left = {node for node in listed if departures.get(node) is Departure.LEFT}
+        if left and self._known_charters().is_majority(ring.members | left, with_device=False):
+            # Nothing suggests that these nodes are gone, so the advice does not override their votes.
+            return Obstacle("quorum", Advice.of(act(Act.START, *self._names(left))) | vote)
         return Obstacle("quorum", returns | vote | self._lower_votes(absent))
 
     def _known_charters(self) -> Charters:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Set
 from math import inf
 
+from aisexec.services.base.messages import LEVEL_1_13_0
 from aisexec.services.fencing.failed_stops import MemberFences
 from aisexec.services.fencing.fencer import Fencing
 from aisexec.services.ledger.decision import Decision
@@ -74,10 +75,12 @@ class FailedStops:
         """
         facts = self._facts
         others = facts.ring.members - self.members - {nodeid}
+        # Members that are shutting down may stay for minutes, only so that this one can stop its services.
+        staying = others - facts.ring.left.keys() if self._context.protocol_level >= LEVEL_1_13_0 else others
         has_vote = facts.voted_since < inf
         voter_sets = (charter.voters for charter in facts.memory.charters.each)
         are_enough = (
-            voter_set.stands_alone or voter_set.has_most_votes(others, with_device=has_vote)
+            voter_set.stands_alone or voter_set.has_most_votes(staying, with_device=has_vote)
             for voter_set in voter_sets
         )
         return bool(others) and all(are_enough)

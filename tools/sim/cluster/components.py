@@ -79,6 +79,11 @@ class Components:
         self._stopping_all_since = inf
         """The time since which the guard has been stopping everything, for which it gets no request."""
 
+    @property
+    def running(self) -> list[str]:
+        """The components for which `runs` holds."""
+        return list(self._running)
+
     def runs(self, component: str) -> bool:
         """Return True if a component runs, or its address or file system is in place."""
         return component in self._running

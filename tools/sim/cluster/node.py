@@ -55,7 +55,13 @@ from aisexec_tools.sim.cluster.releases import (
     corosync_services,
     own_files,
 )
-from aisexec_tools.sim.cluster.shutdowns import Exited, MayLeaveServices, only_copies
+from aisexec_tools.sim.cluster.shutdowns import (
+    Exited,
+    MayLeaveServices,
+    TookQuorum,
+    only_copies,
+    takes_quorum,
+)
 from aisexec_tools.sim.cluster.sizes import sizes
 from aisexec_tools.sim.cluster.slow_sync import SlowSync
 from aisexec_tools.sim.cluster.sockets import JOURNAL
@@ -64,6 +70,7 @@ from aisexec_tools.sim.cluster.watchdog import BOOT_TIME, SimulatedWatchdog
 from aisexec_tools.sim.cluster.watched import GROUP_SIMULATION, Notebook, WatchedExecutive
 from aisexec_tools.sim.cluster.world import World
 from aisexec_tools.sim.edits.observations import Restart
+from aisexec_tools.sim.guard.machine import service_of
 from aisexec_tools.sim.programs.device import QuorumDevice
 from aisexec_tools.sim.programs.program import Program
 
@@ -304,10 +311,23 @@ class Node:
         staying = [peer for peer in peers if not peer.leaving]
         ring = own.totem.ring_id
         is_intact = all(peer.serving and peer.executive.totem.ring_id == ring for peer in peers)
+        waited = self.process.now() - asked_at
         if staying and is_intact:
             lost = only_copies(own, [peer.executive for peer in peers if peer is not self])
-            own.record_shutdown(Exited(tuple(lost), self.process.now() - asked_at))
+            own.record_shutdown(Exited(tuple(lost), waited))
+        if is_intact and waited < (self.programs_end_timeout or inf) and takes_quorum(own):
+            running = (name for peer in peers if peer is not self for name in peer._stoppable_components())
+            own.record_shutdown(TookQuorum(tuple(running)))
         self._end("leave")
+
+    def _stoppable_components(self) -> list[str]:
+        """Return the running components, unless maintenance, a mismatch or a failed stop keeps them."""
+        amf = self.executive.services.get(Amf.id)
+        if not (isinstance(amf, Amf) and amf.status.participates) or amf.table.is_in_maintenance(self.nodeid):
+            return []
+        stuck = {service_of(record.component.name) for record in amf.local.inventory.stuck}
+        running = () if self.guard.has_failed_stop else self.guard.components.running
+        return sorted(name for name in running if service_of(name) not in stuck)
 
     def restart(self, away: float) -> None:
         """Restart a running daemon cleanly. The next one starts `away` seconds after its exit."""

@@ -1,4 +1,4 @@
-"""Observes clean stops and announced restarts for the checker "rolling restart"."""
+"""Observes clean stops and announced restarts for the checkers "rolling restart" and "last vote"."""
 
 from __future__ import annotations
 
@@ -6,9 +6,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from typing import Final, NamedTuple
 
 from aisexec.node.executive import Executive
+from aisexec.services.base.messages import LEVEL_1_13_0
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.data.kv.engine import KeyValue
 from aisexec.services.data.msg.engine import Msg
+from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.state_keys import CATCHING_UP_KEY, DISK_KEY
 
@@ -21,6 +23,13 @@ class Exited(NamedTuple):
 
     only_copies: tuple[str, ...]
     waited: float
+
+
+class TookQuorum(NamedTuple):
+    """The node has left cleanly, and the other members have no majority without it."""
+
+    running: tuple[str, ...]
+    """The components that still run on those members, although nothing kept them from stopping."""
 
 
 class MayLeaveServices(NamedTuple):
@@ -58,6 +67,21 @@ def watch_fences(ledger: Ledger, record: Callable[[object], None]) -> None:
 
     fences.on_restart_announced = on_announced  # type: ignore[method-assign]
     fences.fencing.set_targets = on_targets  # type: ignore[method-assign]
+
+
+def takes_quorum(own: Executive) -> bool:
+    """Return True if a daemon's exit takes the majority away, and the manual promises a wait."""
+    ledger, amf = own.services.get(Ledger.id), own.services.get(Amf.id)
+    if not (isinstance(ledger, Ledger) and isinstance(amf, Amf)) or ledger.decision.term is None:
+        return False
+    status = amf.status
+    if own.machine.is_restarting or amf.table.is_in_maintenance(own.nodeid):
+        return False
+    if not (status.synchronised and status.participates and status.all_report):
+        return False
+    others = set(own.totem.members) - {own.nodeid}
+    has_majority = ledger.facts.memory.charters.is_majority(others, with_device=True)
+    return own.sync.protocol_level >= LEVEL_1_13_0 and bool(others) and not has_majority
 
 
 def only_copies(own: Executive, others: Sequence[Executive]) -> Iterator[str]:

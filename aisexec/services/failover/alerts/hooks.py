@@ -51,7 +51,7 @@ def local_state(unit: LocalUnit) -> LocalState | None:
 
 def stop_cause(unit: LocalUnit, *, is_leaving: bool) -> StopCause:
     """Return why a service is stopped on this node. `is_leaving` is True while the daemon shuts down."""
-    if is_leaving:
+    if is_leaving or unit.env.host.table.is_losing_quorum:
         return StopCause.SHUTDOWN
     if unit.records.is_removed or not unit.group.enabled:
         return StopCause.OPERATOR

@@ -68,6 +68,7 @@ from aisexec.services.failover.amf.messages import (
     RunningUnit,
     SetAttribute,
     Shortfall,
+    ShutdownAnnounced,
     SnapshotEntry,
     StepPending,
     StrayReport,
@@ -96,6 +97,7 @@ class Kind(IntEnum):
     DRAINED_FITNESS = 17
     KEEP = 48
     STOPPING = 49
+    SHUTDOWN = 50
     DISKS_FREE = 56
     OLD_GUARD = 57
     FAILURES = 58
@@ -147,6 +149,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], Slots]]] = {
     ),
     MismatchIdle: lambda m: Slots(Function.CONTINUE, m.ring, Kind.MISMATCH_IDLE),
     NodeStopping: lambda m: Slots(Function.CONTINUE, m.ring, Kind.STOPPING),
+    ShutdownAnnounced: lambda m: Slots(Function.CONTINUE, m.ring, Kind.SHUTDOWN, m.takes_quorum),
     DiskClaims: lambda m: Slots(
         Function.CONTINUE, m.ring, Kind.DISK_CLAIMS, payload=b"".join(starmap(_DISK_CLAIM.pack, m.claims))
     ),
@@ -483,6 +486,7 @@ _KIND_DECODERS: Final[Mapping[int, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Kind.DRAINED_FITNESS: _decode_drained_fitness,
     Kind.KEEP: lambda op, payload: Keep(op.number, _unpack_numbers(payload)),
     Kind.STOPPING: lambda op, _: NodeStopping(op.number),
+    Kind.SHUTDOWN: lambda op, _: ShutdownAnnounced(op.number, bool(op.unit)),
     Kind.DISKS_FREE: lambda op, payload: DisksFree(op.number, op.unit, _unpack_numbers(payload)),
     Kind.OLD_GUARD: lambda op, payload: OldGuardMounts(op.number, _unpack_numbers(payload)),
     Kind.FAILURES: lambda op, payload: FailuresCounted(op.unit, op.number, unpack_text(payload)),

@@ -155,7 +155,7 @@ class Amf(Service):
         disks.on_own_change = self.settle
         self._handshake = handshake = Handshake(context, status, ledger)
         self._supervisor = Supervisor(
-            status, send, local, self._fitness, sync, takeover, handshake, history, self.settle
+            status, send, local, self._fitness, sync, takeover, handshake, quorum, history, self.settle
         )
         self._service_lease = self._supervisor.service_lease
         self._maintenance = self._supervisor.maintenance
@@ -572,6 +572,7 @@ class Amf(Service):
         self.status.awaits_ledger_since = None
         self._reports.on_ring_ended()
         events.on_configuration(self.table, is_losing_members=change.transitional and bool(change.left))
+        self._supervisor.quorum_wait.on_joined(change.joined)
         if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
             self.context.machine.programs.announce()
         self._supervisor.recheck()

@@ -104,6 +104,15 @@ class NodeIdle(NamedTuple):
     reason: str
 
 
+class ShutdownAnnounced(NamedTuple):
+    """The sender is shutting down, whether or not it runs services. It sends this again if anything changes.
+    """
+
+    ring: int
+    takes_quorum: bool
+    """True if the members that stay lack quorum. All services then stop while the sender still votes."""
+
+
 class NodeStopping(NamedTuple):
     """The sender is shutting down, so its services are to move."""
 
@@ -650,6 +659,7 @@ AmfMessage = (
     | TableChecksum | LeftoverReport | WaitReport | MountSources
     | ReplicaReport | StrayReport | ReloadPosition
     | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | DiskClaims | OldGuardMounts
+    | ShutdownAnnounced
 )  # fmt: skip
 
 Send = Callable[[AmfMessage], None]

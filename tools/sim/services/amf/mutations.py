@@ -14,6 +14,7 @@ from aisexec.services.failover.alerts.history import AlertHistory
 from aisexec.services.failover.amf.admin import what_if
 from aisexec.services.failover.amf.cluster.disks import ExclusiveDisks
 from aisexec.services.failover.amf.cluster.mount_units import MountUnits
+from aisexec.services.failover.amf.cluster.quorum_wait import QuorumWait
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
 from aisexec.services.failover.amf.cluster.stop_times import StopTimes
 from aisexec.services.failover.amf.cluster.sync import TableSync
@@ -126,6 +127,11 @@ def _fence_leaver_stays_off() -> Patches:
 def _amf_lease_ends_early() -> Patches:
     seconds = vars(Lease)["seconds"].fget
     return [(Lease, "seconds", property(lambda self: max(0.0, seconds(self) - self._length() / 2)))]
+
+
+@mutation("amf-vote-leaves-early", "a shutdown takes quorum away without waiting", "last vote")
+def _amf_vote_leaves_early() -> Patches:
+    return [(QuorumWait, "is_waiting", False)]
 
 
 @mutation("amf-quorum-ignored", "every partition starts services", "one active")

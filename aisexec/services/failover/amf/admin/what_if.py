@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Set
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Group, Instance, Unit
 from aisexec.config.types.failover_time import failover_times
@@ -23,6 +23,8 @@ from aisexec.services.failover.amf.table.state import Table, has_single_active
 from aisexec.services.ledger.charter import Use
 from aisexec_ipc.layouts.amf import Entity, HaState, Row
 from aisexec_ipc.status.health import Release
+
+STOPS_FIRST: Final = "a shutdown first stops it in order, even if the daemon is started again at once"
 
 
 class Move(NamedTuple):
@@ -55,7 +57,10 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
         }
         if manual := view.named(nodeid for nodeid in later if later[nodeid] is Release.OPERATOR):
             note += f"; afterwards nobody until {manual} returns or is confirmed off"
-        yield from (move.row._replace(note=note) for move in moves)
+        is_planned = health.would_stop_services(lost)
+        for row, source, _ in moves:
+            stops = is_planned and not table.is_in_maintenance(source.nodeid)
+            yield row._replace(note=f"{note}; {STOPS_FIRST}" if stops else note)
         return
     # By the ledger's rule START, a takeover waits until every absent node is released, including the nodes
     # that did not run the service.

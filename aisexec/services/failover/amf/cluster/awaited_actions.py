@@ -1,8 +1,9 @@
-"""Finds the running actions that must end before the scheduler takes a node's roles away."""
+"""Finds the services and the running actions for which a node's shutdown waits."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
+from typing import Final
 
 from aisexec.config.types.cluster import Unit
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STANDBY
@@ -10,6 +11,8 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.history.engine import History
 from aisexec.services.history.entries import Running
 from aisexec_ipc.layouts.amf import Presence
+
+_ALIVE: Final = (Presence.INSTANTIATING, Presence.INSTANTIATED, Presence.RESTARTING, Presence.TERMINATING)
 
 
 def waits_for_scheduler(table: Table, unit: Unit) -> bool:
@@ -53,3 +56,42 @@ def awaited_actions(table: Table, history: History, nodeid: int) -> Iterator[tup
             for running in history.running.get(unit.nodeid, ()):
                 if running.unit == unit.name and (unit is ahead or running.action == "notify"):
                     yield unit, running
+
+
+# A shutdown that takes quorum away. `failing` are the members that have reported a failed stop.
+
+
+def _remaining_units(table: Table) -> Iterator[Unit]:
+    """Yield the units that have yet to stop, and are able to."""
+    for unit in table.cluster.units:
+        # An SA-aware program also runs without an assignment.
+        is_instantiated = unit.is_sa_aware and unit.nodeid and table.units[unit.number].presence in _ALIVE
+        if (table.unit_assignments[unit.number] or is_instantiated) and table.can_stop(unit):
+            yield unit
+
+
+def _nodes_with_leftovers(table: Table, failing: Container[int]) -> set[int]:
+    members = table.leftover_nodes & table.present
+    return {nodeid for nodeid in members if nodeid not in failing and not table.is_in_maintenance(nodeid)}
+
+
+def nodes_with_services(table: Table, failing: Container[int]) -> Iterator[int]:
+    """Yield a member for each unit or leftover that has yet to stop, and is able to."""
+    for unit in _remaining_units(table):
+        yield from table.hosts(unit)
+    yield from _nodes_with_leftovers(table, failing)
+
+
+def last_actions(table: Table, history: History, failing: Container[int]) -> Iterator[tuple[int, Running]]:
+    """Yield the slow actions on which those stops depend, each after its node.
+
+    The retries of a failed stop are left out, because they have no end.
+    """
+    units = table.cluster.units
+    groups = {unit.group for unit in _remaining_units(table)}
+    names = {unit.name for unit in units if unit.group in groups and table.can_stop(unit)}
+    with_leftovers = _nodes_with_leftovers(table, failing)
+    for nodeid in sorted(table.present):
+        for running in history.running.get(nodeid, ()):
+            if running.unit in names or nodeid in with_leftovers:
+                yield nodeid, running

@@ -11,6 +11,7 @@ from typing import Final
 
 from aisexec.services.failover.amf.cluster.handover import Handover
 from aisexec.services.failover.amf.cluster.node_reports import NodeReports
+from aisexec.services.failover.amf.cluster.quorum_wait import QuorumWait
 from aisexec.services.failover.amf.cluster.status import Lifecycle, NodeStatus
 from aisexec.services.failover.amf.cluster.successors import Successors
 from aisexec.services.failover.amf.drivers.environment import Mode
@@ -39,12 +40,18 @@ class ExitWaits:
     """Answers the questions that `Leaving` repeats until the daemon exits."""
 
     def __init__(
-        self, status: NodeStatus, local: LocalUnits, handover: Handover, node_reports: NodeReports
+        self,
+        status: NodeStatus,
+        local: LocalUnits,
+        handover: Handover,
+        quorum_wait: QuorumWait,
+        node_reports: NodeReports,
     ) -> None:
         self._status = status
         self._local = local
         self._context = local.host.context
         self._handover = handover
+        self._quorum_wait = quorum_wait
         self._node_reports = node_reports
         self._worked_at = -inf
         self._asked_at = inf
@@ -79,6 +86,9 @@ class ExitWaits:
 
     def last_progress(self) -> float:
         """Return when a shutdown has last waited for an action, or -inf after a failure."""
+        if self._quorum_wait.is_waiting:  # a failure of one service must not get the others killed
+            self._worked_at = self._context.now
+            return self._worked_at
         if self._has_failed or not self._status.is_leaving:
             return -inf
         if any(map(_is_acting, self._local.occupied)) or self._handover.awaits_action:

@@ -59,7 +59,7 @@ class Handover:
         """True while the scheduler moves this node's services."""
         return self._timer is not None
 
-    def begin(self) -> None:
+    def begin(self, *, takes_quorum: bool) -> None:
         """Send `NodeStopping`, which asks the cluster to move this node's services.
 
         There is no handover if a member has no quorum provider.
@@ -70,10 +70,11 @@ class Handover:
             # A proxied component must be stopped before its proxy. A handover does not ensure that order, so
             # skip it and let mode STOP stop the units.
             return
-        # Another node's shutdown causes a brief HOLD, and only a handover stops the replicas in order.
+        # Another node's shutdown causes a brief HOLD, and only a handover stops the replicas in order, or
+        # all services together with their dependents on other nodes.
         units = self._local.neighbours.units.values()
         has_replica = any(unit.is_busy and status.table.has_replicas(unit.group) for unit in units)
-        may_begin = host.mode is Mode.RUN or (host.mode is Mode.HOLD and has_replica)
+        may_begin = host.mode is Mode.RUN or (host.mode is Mode.HOLD and (has_replica or takes_quorum))
         if status.all_report and may_begin and self._local.is_busy and self._can_proceed:
             self._began_at = self._progressed_at = self._context.now
             self._timer = self._context.call_later(PROGRESS_INTERVAL, self._on_timer)

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable
 from aisexec.services.base.lease import RENEWAL
 from aisexec.services.base.programs import Clean, GuardLost, ProgramEvent, Resumed, StopFailed
 from aisexec.services.base.timers import Alarm
+from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
 from aisexec.services.failover.amf.cluster.exit_waits import ExitWaits
 from aisexec.services.failover.amf.cluster.handover import Handover
@@ -24,6 +25,7 @@ from aisexec.services.failover.amf.cluster.leftover_reports import LeftoverRepor
 from aisexec.services.failover.amf.cluster.leftover_tracker import LeftoverTracker
 from aisexec.services.failover.amf.cluster.maintenance import Maintenance
 from aisexec.services.failover.amf.cluster.node_reports import NodeReports
+from aisexec.services.failover.amf.cluster.quorum_wait import QuorumWait
 from aisexec.services.failover.amf.cluster.readoption import Readoption
 from aisexec.services.failover.amf.cluster.restarts import restart_obstacle
 from aisexec.services.failover.amf.cluster.service_lease import ServiceLease
@@ -56,6 +58,7 @@ class Supervisor:
         sync: TableSync,
         takeover: Takeover,
         handshake: Handshake,
+        quorum: Quorum,
         history: History,
         on_change: Callable[[], None],
     ) -> None:
@@ -80,6 +83,7 @@ class Supervisor:
 
         self.holdings = Holdings(status, local)
         self._handover = Handover(status, local, history, self.recheck)
+        self.quorum_wait = QuorumWait(status, local, takeover.ledger, quorum, history)
         self.maintenance = Maintenance(self._context, status, local.reports)
         self.mismatch = ConfigMismatch(status, local.reports, takeover)
         self.leftover_tracker = LeftoverTracker(status, local, takeover)
@@ -98,7 +102,7 @@ class Supervisor:
             self._leftover_reports,
             on_readoption=self.update_mode,
         )
-        self.exit_waits = ExitWaits(status, local, self._handover, self.node_reports)
+        self.exit_waits = ExitWaits(status, local, self._handover, self.quorum_wait, self.node_reports)
         self._unfencing = takeover.ledger.fences.unfencing
         self._unfencing.services = LocalServices(self._is_idle, self._stop_for_unfencing, self.recheck)
 
@@ -120,6 +124,8 @@ class Supervisor:
         `changed_units` are the units whose entries in the table have changed. Return True if the mode has
         changed, in which case all units have been re-evaluated.
         """
+        # This comes first, so that no confirmation of a stop lets a service move under an outdated decision.
+        self.quorum_wait.update()
         self._inherit_failed_stop()
         self.update_lease()
         has_new_mode = self.update_mode()
@@ -465,8 +471,9 @@ class Supervisor:
         # treat it as lost: they would wait for it and fence it.
         is_awaited = self._takeover.ledger.has_provider
         is_counted_on = status.is_ready or local.is_busy or (is_awaited and local.is_known)
+        self.quorum_wait.begin()
         if not status.is_leaving:
-            self._handover.begin()
+            self._handover.begin(takes_quorum=self.quorum_wait.takes_quorum)
         if is_counted_on:
             status.advance(LifecycleEvent.STOP_WHILE_COUNTED_ON)
         else:
@@ -495,6 +502,8 @@ class Supervisor:
         Without that message, the members would take the node for lost.
         """
         status = self._status
+        if self.quorum_wait.is_waiting:
+            return True
         can_announce = self.exit_waits.can_announce_soon
         if status.lifecycle is Lifecycle.STARTING_STOP_DEFERRED:
             is_awaited = self._takeover.ledger.has_provider and len(self._context.members) > 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from aisexec.services.failover.amf.cluster.awaited_actions import awaited_actions
+from aisexec.services.failover.amf.cluster.awaited_actions import awaited_actions, last_actions
 from aisexec.services.failover.amf.health.view import Absence, View
 from aisexec.services.fencing.messages import Departure
 from aisexec_ipc.layouts.amf import Entity
@@ -83,6 +83,8 @@ def node_health(view: View, nodeid: int) -> NodeHealth:
 def _describe_exit(view: View, nodeid: int) -> str:
     """Return a sentence on the actions for which a member's daemon delays its exit, or an empty string."""
     cluster = view.table.cluster
+    if view.table.shutdowns.get(nodeid):
+        return _describe_last_stops(view)
     if nodeid in view.stopping:
         subject = "It is shutting down"
         actions = list(awaited_actions(view.table, view.history, nodeid))
@@ -98,6 +100,17 @@ def _describe_exit(view: View, nodeid: int) -> str:
     groups = cluster.groups
     names = {f"the {run.action} of {groups[unit.group].label} on {unit.node}" for unit, run in actions}
     return f"{subject}, and waits for {abbreviate(sorted(names))}." if names else f"{subject}."
+
+
+def _describe_last_stops(view: View) -> str:
+    cluster = view.table.cluster
+    services = {unit.name: cluster.groups[unit.group].label for unit in cluster.units}
+    names = {
+        f"the {run.action} of {services.get(run.unit, run.step)} on {view.named([nodeid])}"
+        for nodeid, run in last_actions(view.table, view.history, view.stuck)
+    }
+    text = "It is shutting down, and keeps its vote until all services have stopped."
+    return f"{text} It waits for {abbreviate(sorted(names))}." if names else text
 
 
 def clear_node(name: str, *, is_stuck: bool) -> Advice:
@@ -132,7 +145,11 @@ def _of_absent_node(view: View, nodeid: int, absence: Absence) -> NodeHealth:
     advice = view.bring_back([nodeid])
     silence = "It does not answer" if view.quorate else "It cannot be reached from this node"
     silence = REMOVED if absence.is_removed else silence if absence.has_joined else NOT_JOINED
-    if not view.quorate:
+    if not view.quorate and absence.departure is Departure.LEFT:
+        state = NodeState.OFF
+        reason = _DEPARTURES[Departure.LEFT]
+        advice = view.start([nodeid])
+    elif not view.quorate:
         state = NodeState.UNKNOWN
         reason = f"{silence}, and may be running services."
     elif absence.awaited:

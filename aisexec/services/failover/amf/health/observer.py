@@ -15,6 +15,7 @@ from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.disk.engine import DiskMonitor
 from aisexec.services.durable.engine import Durable
 from aisexec.services.failover.amf.cluster.old_guards import OldGuards
+from aisexec.services.failover.amf.cluster.quorum_wait import are_shutdowns_announced
 from aisexec.services.failover.amf.cluster.restarts import restart_warnings
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
@@ -186,6 +187,14 @@ class Observer:
         survivors = frozenset(self._context.members).difference(lost)
         explain = self._ledger.explain
         return bool(survivors) and explain.would_have_term(survivors, self._quorum.forecast(survivors))
+
+    def would_stop_services(self, leaving: Set[int]) -> bool:
+        """Return True if the shutdown of these nodes would first stop the services of the others."""
+        table = self._status.table
+        staying = frozenset(self._context.members) - leaving
+        if not staying or self.may_act_without(leaving) or all(map(table.is_in_maintenance, leaving)):
+            return False
+        return are_shutdowns_announced(self._context, self._status)
 
     def release_of(self, nodeid: int) -> Release:
         """Return what a takeover from a node waits for, or would wait for if the node were lost."""

@@ -51,6 +51,7 @@ def _judge(service: ServiceFacts, problems: dict[int, str]) -> Verdict:
         or unknown.on_lost_node(service)
         # The service is not meant to run, or does not run.
         or stopped.on_purpose(service)
+        or stopped.for_shutdown(service)
         or failed.not_running(service)
         # From here on, the service has an active unit, but that unit may not work.
         or unknown.in_maintenance(service)
@@ -86,7 +87,7 @@ def _health_by_own_guard(service: ServiceFacts, verdict: Verdict) -> ServiceHeal
 def _health_by_table(service: ServiceFacts) -> ServiceHealth:
     # What would keep each spare unit from taking over, or an empty string, by the unit's number.
     problems = {unit.number: takeover_problem(service.view, unit) for unit in service.spares}
-    verdict = _judge(service, problems)
+    verdict = degraded.with_quorum_risk(service, _judge(service, problems))
     since = verdict.since
     if since is None and verdict.state in (Health.HEALTHY, Health.DEGRADED):
         since = latest_time(service.assignments[unit.number].since for unit in service.active)

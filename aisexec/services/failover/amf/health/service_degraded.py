@@ -143,6 +143,23 @@ def _would_lose_quorum(service: ServiceFacts) -> Verdict | None:
     return None
 
 
+def with_quorum_risk(service: ServiceFacts, verdict: Verdict) -> Verdict:
+    """Add to the verdict on a degraded service that it also depends on the vote of another member."""
+    view = service.view
+    if verdict.state is not Health.DEGRADED or verdict.in_transition or not service.active:
+        return verdict
+    hosts = {unit.nodeid for unit in service.active}
+    if any(map(service.table.is_in_maintenance, hosts)):
+        return verdict
+    others = (service.table.present | service.table.mismatched) - hosts
+    needed = [nodeid for nodeid in others if not view.survives(nodeid)]
+    if not needed:
+        return verdict
+    whom = view.named(needed) if len(needed) == 1 else f"any of {view.named(needed)}"
+    risk = f"The loss or shutdown of {whom} would stop it, because quorum would be gone."
+    return verdict._replace(reason=f"{verdict.reason} {risk}")
+
+
 def _unfenceable(service: ServiceFacts) -> Verdict | None:
     """Return a verdict if a takeover from an active unit's node needs fencing, which would not work."""
     view = service.view

@@ -11,7 +11,7 @@ from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
-from aisexec_ipc.status.advice import WAIT, Advice, aisctl, configure
+from aisexec_ipc.status.advice import NAMED_MAX, WAIT, Advice, aisctl, configure
 from aisexec_ipc.status.health import Health
 
 
@@ -38,6 +38,19 @@ def on_purpose(service: ServiceFacts) -> Verdict | None:
     if nodeid := next(in_maintenance, None):
         return Verdict(Health.DEGRADED, reason, end_maintenance(service.view, nodeid))
     return Verdict(Health.DEGRADED, reason, WAIT, in_transition=True)
+
+
+def for_shutdown(service: ServiceFacts) -> Verdict | None:
+    """Return a verdict if the service stops because a shutdown takes quorum away."""
+    view = service.view
+    table = service.table
+    # Maintenance keeps a service running, with or without quorum.
+    if not table.is_losing_quorum or any(table.is_in_maintenance(unit.nodeid) for unit in service.holders):
+        return None
+    what = f"It is stopping on {list_units(service.holders)}" if service.holders else "It has been stopped"
+    reason = f"{what}, because the cluster has no quorum after the shutdown of {view.named(table.shutdowns)}."
+    state = Health.DEGRADED if service.active else Health.FAILED
+    return Verdict(state, reason, WAIT | view.start(view.shut_down[:NAMED_MAX]), in_transition=True)
 
 
 def is_stopped_on_purpose(table: Table, instance: Instance) -> bool:

@@ -60,8 +60,14 @@ def _stalled(service: ServiceFacts, stall: Stall, what: str, effect: str) -> Ver
 
 def _without_quorum(service: ServiceFacts) -> Verdict:
     view = service.view
-    others = view.named(view.absences) or "the other nodes"
     here = view.here(service.group.number).words
+    if view.absences and len(view.shut_down) == len(view.absences):
+        # The state stays unknown, because those nodes may have returned behind a partition.
+        reason = f"This node has no quorum since the shutdown of {view.named(view.absences)}."
+        advice = NOT_BY_HAND | view.start(view.shut_down[:ADVISED_MAX])
+        since = service.lost_since(view.absences)
+        return Verdict(Health.UNKNOWN, f"{reason} The service {here}.", advice, since=since)
+    others = view.named(view.absences) or "the other nodes"
     reason = f"This node has no quorum. The service {here}; its state on {others} is unknown."
     if view.nodeid in view.votes.without_device:
         reason += " The quorum device does not vote for this node."

@@ -152,6 +152,17 @@ class View:
         )
         return bring_back(*(self.names[nodeid] for nodeid in absent))
 
+    def start(self, nodes: Iterable[int]) -> Advice:
+        """Return the advice to start nodes that have shut down."""
+        names = [self.names[nodeid] for nodeid in sorted(nodes)]
+        return Advice.of(act(Act.START, *names)) if names else NO_ADVICE
+
+    @property
+    def shut_down(self) -> list[int]:
+        """The absent nodes that have left cleanly and can return."""
+        left = (nodeid for nodeid, absence in self.absences.items() if absence.departure is Departure.LEFT)
+        return [nodeid for nodeid in left if not self.absences[nodeid].is_removed]
+
     def repair_vote(self, nodes: Iterable[int]) -> Advice:
         """Return the advice for members that lack the quorum device's vote."""
         return Advice.of(act(Act.REPAIR_VOTE, *(self.names[nodeid] for nodeid in sorted(nodes))))

@@ -39,10 +39,14 @@ def awaited_primary(table: Table, replica: Unit) -> Unit | None:
             if primary.nodeid in table.present:
                 if not _is_blocked(table, primary):
                     return primary
-            elif assignment.role is not ACTIVE and replica.nodeid not in table.stopping:
+            elif assignment.role is not ACTIVE and not _must_stop_now(table, replica):
                 # The primary's daemon may be restarting. Otherwise the release of its node ends this wait.
                 return primary
     return None
+
+
+def _must_stop_now(table: Table, unit: Unit) -> bool:
+    return unit.nodeid in table.stopping or table.is_losing_quorum
 
 
 def awaits_predecessor(table: Table, unit: Unit) -> bool:
@@ -60,11 +64,13 @@ def awaits_predecessor(table: Table, unit: Unit) -> bool:
 
 def _is_blocked(table: Table, unit: Unit) -> bool:
     """Return True if no timeout limits a unit's stop, or that of a service that has to stop before it."""
+    if table.is_losing_quorum:  # see `waits_for_dependents`
+        return not table.can_stop(unit)
     waiting = [unit]
     seen = set[int]()
     while waiting:
         other = waiting.pop()
-        if not table.hosts(other) <= table.present or table.is_stalled(other):
+        if not table.can_stop(other):
             return True
         if all(assignment.role is not ACTIVE for assignment in table.unit_assignments[other.number].values()):
             continue
@@ -80,7 +86,11 @@ def waits_for_dependents(table: Table, unit: Unit) -> bool:
     groups = table.cluster.groups
     group = groups[unit.group]
     dependents = (groups[number] for number in table.ties.dependents.get(unit.group, ()))
-    if not any(has.may_be_active for other in dependents for _, has in table.assignments_of(other)):
+    active = (number for other in dependents for number in other.units if table.may_be_active(number))
+    # A service that waited for a stuck or lost dependent would be killed when quorum is gone.
+    if table.is_losing_quorum:
+        active = (number for number in active if table.can_stop(table.cluster.units[number]))
+    if next(active, None) is None:
         return False
     if not stays_active(group, table.plan, table.assignments):
         return True

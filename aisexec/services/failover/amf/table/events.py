@@ -28,6 +28,7 @@ from aisexec.services.failover.amf.messages import (
     ReplicaReport,
     RestoreAttribute,
     SetAttribute,
+    ShutdownAnnounced,
     UnitReport,
 )
 from aisexec.services.failover.amf.table import data_updates, updates
@@ -49,7 +50,7 @@ RESTARTED: Final = "node restarted"
 
 _RingMessage = (
     Go | Keep | NodeIdle | NodeLeaving | NodeRunning | NodeStopping | ReleaseNode | ReleaseUnit
-    | ReplicaReport
+    | ReplicaReport | ShutdownAnnounced
 )  # fmt: skip
 """The messages that count only in the ring for which they were sent."""
 
@@ -113,6 +114,8 @@ def _on_ring_message(table: Table, ring: Ring, sender: int, message: _RingMessag
             updates.adopt_running(table, sender, message.units, time, retains=not ring.all_report)
         case NodeStopping():
             updates.set_node_stopping(table, sender)
+        case ShutdownAnnounced() if sender in table.present:
+            updates.announce_shutdown(table, sender, takes_quorum=message.takes_quorum)
         case ReleaseNode() if message.nodeid not in table.present:
             updates.release_node(table, message.nodeid, time, "node lost")
         case ReleaseUnit() if (unit := table.cluster.units[message.unit]).nodeid not in table.present:
@@ -187,6 +190,7 @@ def on_new_ring(table: Table, *, all_report: bool) -> None:
         forget_ignored_fitness(table)
     table.may_assign = False
     table.stopping = frozenset()
+    table.shutdowns = {}
     table.newcomers = frozenset()
     table.replica_reports.clear()
     restart_checksum(table)

@@ -32,6 +32,7 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
     new.checksum = old.checksum
     new.protocol_level = old.protocol_level
     new.stopping = old.stopping
+    new.shutdowns = old.shutdowns
     new.phase = old.phase
     new.last_serial = old.last_serial
     new.admin_time = old.admin_time

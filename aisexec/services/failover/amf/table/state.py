@@ -63,6 +63,8 @@ class Table:
     """The ring members that have a different amf.conf."""
     stopping: frozenset[int] = frozenset()
     """The members that are shutting down, and so get no work. A new ring empties the set."""
+    shutdowns: dict[int, bool] = field(default_factory=dict)
+    """For each member that has announced its shutdown in this ring, whether that takes quorum away."""
     newcomers: frozenset[int] = frozenset()
     """The members that a reload has added to amf.conf, until each has reported that it is ready for work.
 
@@ -285,12 +287,14 @@ class Table:
             yield f"node {unit.node} has a different amf.conf"
         elif unit.nodeid not in self.present:
             yield f"node {unit.node} is not a member"
-        elif unit.nodeid in self.stopping:
+        elif unit.nodeid in self.stopping or self.shutdowns.get(unit.nodeid):
             yield f"node {unit.node} is shutting down"
         elif node is None or not node.ready:
             yield f"node {unit.node} has not reported its state yet"
         elif node.fault:
             yield f"node {unit.node} has failed: {node.fault}"
+        if self.is_losing_quorum:
+            yield "a shutdown takes quorum away"
         if self.admin:
             names = "the cluster", f"node {unit.node}", "its group", "it"
             for name, key in zip(names, scopes(unit), strict=True):
@@ -335,6 +339,7 @@ class Table:
             and self.cluster.groups[unit.group].enabled
             and self.phase is not Phase.GATHERING
             and not self.units[unit.number].fault
+            and not (self.is_losing_quorum and not self.unit_assignments[unit.number])
             and all(self.admin.get(key) is not Admin.LOCKED_INSTANTIATION for key in scopes(unit))
         )
 
@@ -377,6 +382,10 @@ class Table:
         """Return True if a failed stop or its node's maintenance keeps a unit from changing its role."""
         has_failed_stop = self.units[unit.number].presence is Presence.TERMINATION_FAILED
         return has_failed_stop or self.is_stuck(unit.nodeid) or self.is_in_maintenance(unit.nodeid)
+
+    def can_stop(self, unit: Unit) -> bool:
+        """Return True if a unit is on members, and is not stalled."""
+        return self.hosts(unit) <= self.present and not self.is_stalled(unit)
 
     def has_rightful_conflict(self, instance: int, unit: int) -> bool:
         """Return True if one of the `conflicts` may be entitled to the instance, unlike a stuck unit."""
@@ -562,6 +571,11 @@ class Table:
         When a timeout or a quorum change calls for a cluster-wide message, the coordinator alone sends it.
         """
         return min(self.present, default=0)
+
+    @property
+    def is_losing_quorum(self) -> bool:
+        """True if the members that stay will lack quorum, so that all services have to stop."""
+        return any(self.shutdowns.values())
 
     def is_in_maintenance(self, nodeid: int) -> bool:
         """Return True if the node, or the whole cluster, is in maintenance."""

@@ -199,6 +199,15 @@ def set_node_stopping(table: Table, nodeid: int) -> None:
     table.mark_all_groups()
 
 
+def announce_shutdown(table: Table, nodeid: int, *, takes_quorum: bool) -> None:
+    """Record a member's shutdown. All services stop while any such shutdown takes quorum away."""
+    was_losing_quorum = table.is_losing_quorum
+    table.shutdowns[nodeid] = takes_quorum
+    if table.is_losing_quorum != was_losing_quorum:
+        table.mark_all_units()
+        table.mark_all_groups()
+
+
 def set_node_fault(table: Table, nodeid: int, reason: str, *, is_stuck: bool = False) -> None:
     """Mark a node as failed, so that it gets no assignments. An empty `reason` clears the mark."""
     if nodeid in table.nodes:

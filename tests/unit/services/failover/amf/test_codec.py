@@ -57,6 +57,7 @@ from aisexec.services.failover.amf.messages import (
     RunningUnit,
     SetAttribute,
     Shortfall,
+    ShutdownAnnounced,
     SnapshotEntry,
     StepPending,
     StrayReport,
@@ -196,7 +197,10 @@ def test_message_round_trips_through_the_released_encoding(message, text):
     assert decode_stamp(data) == (TIME, DIGEST)
 
 
-NEW_MESSAGES = [Keep(8, (0, 3)), NodeStopping(8), DisksFree(2**62, 3, (0, 3)), OldGuardMounts(8, (1,))]
+NEW_MESSAGES = [
+    Keep(8, (0, 3)), NodeStopping(8), DisksFree(2**62, 3, (0, 3)), OldGuardMounts(8, (1,)),
+    ShutdownAnnounced(8, takes_quorum=True), ShutdownAnnounced(8, takes_quorum=False),
+]  # fmt: skip
 NEW_MESSAGES += [DiskClaims(8, (DiskClaim(0, 2, True), DiskClaim(1, 0, False)))]
 NEW_MESSAGES += [StrayReport(8, (0, 3), (3,))]
 NEW_MESSAGES += [StrayReport(8, (0,), (3,), (ForeignCopy(True, False, "db", "/dev/a is mounted on /b"),))]

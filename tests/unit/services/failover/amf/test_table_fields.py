@@ -54,7 +54,7 @@ def samples():
     """For each field, a replayed table in which the field has left its initial value."""
     found, blank = {}, None
     wanted = {name for name, effects in DECLARED.items() if "derived" not in effects}
-    wanted -= {"findings", "start_failures", "recovering"}  # the recorded release lacks these
+    wanted -= {"findings", "start_failures", "recovering", "shutdowns"}  # the recorded release lacks these
     for trace in traces().values():
         for table in tables(trace):
             blank = blank if blank and blank.cluster is table.cluster else Table(table.cluster)
@@ -71,6 +71,8 @@ def samples():
             found["start_failures"].start_failures = dict.fromkeys(found["failures"].failures, "it failed")
             found["recovering"] = copied(found["troubles"])
             found["recovering"].recovering = {0}
+            found["shutdowns"] = copied(found["troubles"])
+            found["shutdowns"].shutdowns = {1: True}
             return found
     raise AssertionError(f"no recorded input changes {wanted - found.keys()}")
 

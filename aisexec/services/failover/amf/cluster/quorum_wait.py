@@ -1,0 +1,154 @@
+"""Keeps a node in the ring during its shutdown, while the members need its vote to stop their services.
+
+Without quorum, the leases would expire and the guards would kill the services. The node therefore announces
+that its shutdown takes quorum away, which makes the scheduler stop all services. It waits only for those
+stops, and never for another daemon, so any number of nodes can wait at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Set
+from typing import Final
+
+from aisexec.services.base.messages import LEVEL_1_13_0
+from aisexec.services.base.service import Context
+from aisexec.services.base.timers import Alarm
+from aisexec.services.corosync.quorum import Forecast, Quorum
+from aisexec.services.failover.amf.cluster.awaited_actions import last_actions, nodes_with_services
+from aisexec.services.failover.amf.cluster.handover import PROGRESS_INTERVAL
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
+from aisexec.services.failover.amf.messages import ShutdownAnnounced
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.history.engine import History
+from aisexec.services.ledger.engine import Ledger
+from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
+
+SYNC_WAIT_MAX: Final = 300.0
+"""The most seconds that the wait outlasts a synchronisation, during which no member reports its stops."""
+
+
+def are_shutdowns_announced(context: Context, status: NodeStatus) -> bool:
+    """Return True if all members would obey an announcement, and the votes that they need are predictable."""
+    table = status.table
+    if not (table.cluster.units and context.options.votequorum and status.all_report and status.participates):
+        return False
+    # With `allow_downscale`, a shutdown itself lowers the number of votes that the others need.
+    return table.protocol_level >= LEVEL_1_13_0 and not context.options.quorum.allow_downscale
+
+
+class QuorumWait:
+    """Announces this node's shutdown, and decides how long the daemon stays for the members' services."""
+
+    def __init__(
+        self, status: NodeStatus, local: LocalUnits, ledger: Ledger, quorum: Quorum, history: History
+    ) -> None:
+        self._context = local.host.context
+        self._status = status
+        self._reports = local.reports
+        self._ledger = ledger
+        self._quorum = quorum
+        self._history = history
+        self._timer: Alarm | None = None
+        """The timer for PROGRESS_INTERVAL, or None until the daemon is about to exit."""
+        self._is_shutdown = False
+        """False while the exit is a restart. systemd can replace a restart by a stop."""
+        self._leaving: set[int] = set()
+        """The nodes that have announced a shutdown, in this ring or an earlier one, and have not rejoined.
+
+        The first announcement in a new ring counts on these, because `Go` may precede a corrected one.
+        """
+        self._progressed_at = 0.0
+        self._is_overdue = False
+        self._was_waiting = False
+        self.takes_quorum = False
+        """True if the members that stay would lack quorum, which the ring still has."""
+
+    def begin(self) -> None:
+        """Announce the shutdown. This must precede `NodeStopping`, or services could begin to move."""
+        if self._timer is None:
+            self._progressed_at = self._context.now
+            self._timer = self._context.call_later(PROGRESS_INTERVAL, self._on_timer)
+            self.update()
+
+    def update(self) -> None:
+        """Decide again, and tell the members if the result has changed."""
+        if self._timer is not None:
+            self._decide()
+            self._reports.state(ShutdownAnnounced, self._announcement)
+
+    def on_joined(self, nodes: Iterable[int]) -> None:
+        """Count on the nodes that join. One that is still shutting down repeats its announcement."""
+        self._leaving.difference_update(nodes)
+
+    def _announcement(self) -> ShutdownAnnounced | None:
+        self._decide()
+        return ShutdownAnnounced(self._status.ring_seq, self.takes_quorum) if self._may_announce else None
+
+    @property
+    def _may_announce(self) -> bool:
+        return self._is_shutdown and are_shutdowns_announced(self._context, self._status)
+
+    def _decide(self) -> None:
+        status = self._status
+        self._is_shutdown |= not self._context.machine.is_restarting
+        if status.synchronised:
+            self._leaving.update(status.table.shutdowns)
+        members = frozenset(self._context.members)
+        if not self._may_announce or status.table.is_in_maintenance(status.nodeid):
+            self.takes_quorum = False
+        elif status.synchronised:
+            has_term = self._ledger.decision.term is not None and self._has_quorum(members)
+            self.takes_quorum = has_term and self._is_needed(members, self._has_quorum)
+        else:
+            # Votequorum is still counting the new ring, so only the ledger's charters can be asked.
+            is_needed = self.takes_quorum or self._is_needed(members, self._is_majority)
+            self.takes_quorum = is_needed and self._is_majority(members)
+
+    def _is_needed(self, members: Set[int], suffices: Callable[[Set[int]], bool]) -> bool:
+        others = members - {self._status.nodeid}
+        if staying := others - self._leaving:
+            return not suffices(staying)
+        # All members leave. With `two_node` or a quorum device, each may still have quorum by itself.
+        return not all(suffices({nodeid}) for nodeid in others)
+
+    def _has_quorum(self, nodes: Set[int]) -> bool:
+        return self._ledger.explain.would_have_term(nodes, self._quorum.forecast(nodes))
+
+    def _is_majority(self, nodes: Set[int]) -> bool:
+        return self._ledger.explain.would_have_term(nodes, Forecast(quorate=True))
+
+    @property
+    def is_waiting(self) -> bool:
+        """True while the daemon has to stay, because a member has a service that can still stop."""
+        if not self.takes_quorum or self._is_overdue:
+            return False
+        status = self._status
+        table = status.table
+        # Until the announcement is delivered, the scheduler may start a service.
+        if status.synchronised and not table.shutdowns.get(status.nodeid):
+            return True
+        return any(nodes_with_services(table, self._ledger.fences.failed_stops.members))
+
+    def _on_timer(self) -> None:
+        context = self._context
+        status = self._status
+        self._timer = context.call_later(PROGRESS_INTERVAL, self._on_timer)
+        self.update()
+        # Each action has its own timeout, but a node that receives nothing does not learn of its end.
+        is_stalled = context.check_stall() is not None
+        if status.synchronised:
+            actions = last_actions(status.table, self._history, self._ledger.fences.failed_stops.members)
+            is_progressing = any(actions)
+        else:
+            is_progressing = context.now < status.synchronised_until + SYNC_WAIT_MAX
+        if not self.takes_quorum or (is_progressing and not is_stalled):
+            self._progressed_at = context.now
+        if self.is_waiting and context.now >= self._progressed_at + HANDOVER_WAIT_MAX:
+            self._is_overdue = True
+            text = f"Shutdown continues, because no service has made progress for {HANDOVER_WAIT_MAX:.0f} s"
+            context.log(LOG_WARNING, text)
+        if self.is_waiting and not self._was_waiting:
+            text = "Shutdown waits for all services to stop, because the other nodes will have no quorum"
+            context.log(LOG_NOTICE, text)
+        self._was_waiting = self.is_waiting
