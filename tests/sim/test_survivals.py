@@ -21,6 +21,7 @@ def test_services_run_and_locks_are_held_before_the_first_disturbance(seed):
     before = [record for record in history.records if record.at < disturbances[0].begin]
     running = [one for one in before if isinstance(one, Notified) and one.event == "runs"]
     steps = [step for service in history.edits.editions[0][1].values() for step in service.steps]
-    assert len([one for one in running if one.content[0].startswith("safComp=")]) == len(steps)
+    copies = sum(len(plan.nodes) if step.startswith("data") else 1 for step in steps)
+    assert len([one for one in running if one.content[0].startswith("safComp=")]) == copies
     grants = [one for one in before if isinstance(one, Answered) and one.result[:1] == (LckStatus.GRANTED,)]
     assert sorted(one.incarnation[0] for one in grants) == list(plan.nodes)

@@ -1,7 +1,7 @@
 """Finds the disturbances of a run that the manual says a service survives, with the files of `aisctl init`.
 
 * Nodes are cut off or paused for a short time. Two nodes may lose their switch for any time, unless they can
-  still reach their fence devices.
+  still reach their fence devices, or its ports return far apart.
 * A daemon restarts or crashes, and is back well within its lease. Only its own clients lose their locks.
 * A node without services shuts down, loses its power or is cut off, for any time. It may be fenced.
 * At any time, the configuration is reloaded, a wall clock is stepped, or a data service synchronises slowly.
@@ -17,7 +17,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from aisexec_tools.sim.checkers.short_outages import RETURN_TIME
-from aisexec_tools.sim.cluster.history import History, Notified
+from aisexec_tools.sim.cluster.history import History, Notified, Started
 from aisexec_tools.sim.edits.editions import FILE_VERBS
 
 START_TIME: Final = 5.0
@@ -103,20 +103,23 @@ def _disturbance(history: History, steps: Sequence[_Step]) -> Disturbance | None
     nodeid, text = int(arguments[0]), " ".join((verb, *arguments))
     outage_max = PAIR_OUTAGE_MAX if history.votes.two_node else OUTAGE_MAX
     starts = (step[0] for step in steps if step[1:] == ("start", arguments[:1]))
-    end = next(starts, inf)
+    # A clean exit may have to wait, for example for a synchronisation, so the plan does not tell its end.
+    end = _next_start(history, nodeid, at) if verb in ("restart", "leave") else next(starts, inf)
     match verb:
         case "pause":
             seconds = float(arguments[1])
             return Disturbance(at, at + seconds, text) if seconds <= outage_max else None
         case "restart":
-            seconds = float(arguments[1])
-            return Disturbance(at, at + seconds, text, nodeid, ("lost",)) if seconds <= RESTART_MAX else None
+            is_short = float(arguments[1]) <= RESTART_MAX
+            return Disturbance(at, end, text, nodeid, ("lost",)) if is_short else None
         case "crash" if end - at <= RESTART_MAX:
             return Disturbance(at, end, text, nodeid, ("lost",))
         case "cable":
             nodes, back_at = _outage(steps)
             is_switch_of_pair = history.votes.two_node and nodes == history.weights.keys()
-            if round(back_at - at, 6) <= outage_max or (is_switch_of_pair and not history.has_fence):
+            can_fence = history.has_fence and not history.shares_fence_network
+            is_harmless = is_switch_of_pair and not can_fence and _spread(steps, back_at) <= OUTAGE_MAX
+            if round(back_at - at, 6) <= outage_max or is_harmless:
                 return Disturbance(at, back_at, text)
             if nodes != {nodeid} or end < back_at:
                 return None
@@ -138,6 +141,17 @@ def _outage(steps: Sequence[_Step]) -> tuple[set[int], float]:
         if not out:
             return nodes, at
     return nodes, inf
+
+
+def _spread(steps: Sequence[_Step], back_at: float) -> float:
+    """Return the seconds from the return of the first cable to that of the last."""
+    returns = (at for at, verb, arguments in steps if verb == "cable" and "in" in arguments)
+    return back_at - next(returns, -inf)
+
+
+def _next_start(history: History, nodeid: int, at: float) -> float:
+    starts = (one for one in history.records if isinstance(one, Started) and one.incarnation[0] == nodeid)
+    return next((one.at for one in starts if one.at > at), inf)
 
 
 def _events(history: History, nodeid: int, *kinds: str) -> list[Notified]:

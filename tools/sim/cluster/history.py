@@ -445,6 +445,8 @@ class History:
     """The lease in seconds if `totem.lease` sets it, or else 0."""
     fence: FenceHardware = field(default_factory=FenceHardware)
     slow_offs: list[SlowOff] = field(default_factory=list)
+    shares_fence_network: bool = False
+    """True if a node whose cable is out cannot reach the fence devices."""
     fences_broken: bool = False
     """True if the plan made fence devices fail or lie."""
     alive: tuple[int, ...] = ()

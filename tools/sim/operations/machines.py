@@ -42,6 +42,9 @@ class ConfiguredNode(Node):
     @is_isolated.setter
     def is_isolated(self, is_isolated: bool) -> None:
         self.guard.kernel.set_carrier(DEFAULT_DEVICE, is_up=not is_isolated)
+        if self.world.history.shares_fence_network:
+            cut_off = self.world.fence_devices.cut_off
+            (cut_off.add if is_isolated else cut_off.discard)(self.nodeid)
 
     @property
     def can_start(self) -> bool:

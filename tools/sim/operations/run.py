@@ -29,6 +29,7 @@ class OperatedSimulation(Simulation):
         history.keys = {**site.first.keys, **({DISK_KEY: text("mount")} if plan.setup.disk else {})}
         history.votes = Votes(two_node=quorum.two_node, device=plan.setup.device, qnetd=plan.setup.device)
         history.weights, history.voted_for = dict.fromkeys(site.members, 1), site.arbiter.voted_for
+        history.shares_fence_network = bool(plan.setup.shared)
         for nodeid in site.members:
             site.later(0.0, site.machines[nodeid].start)
         faults = plan.with_steps(step for step in plan.steps if step.verb not in OPERATOR_VERBS)

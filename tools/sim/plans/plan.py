@@ -232,6 +232,8 @@ class Setup:
     """1 if the operator also takes the steps that are left once the cluster serves."""
     hasty: float = 0.0
     """1 if the operator takes the last alternative that is possible, instead of the first."""
+    shared: float = 0.0
+    """1 if a node reaches the fence devices through the same cable as the other nodes."""
 
 
 @dataclass(frozen=True)

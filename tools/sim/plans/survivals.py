@@ -26,17 +26,21 @@ MARGIN: Final = 0.01
 
 
 class _Story:
-    """The steps so far. Each node holds a lock, and the node `idle` runs no service."""
+    """The steps so far. Each node holds a lock. Without replicas, the node `idle` runs no service."""
 
-    def __init__(self, draw: random.Random, nodes: tuple[int, ...], *, has_fence: bool) -> None:
-        self.draw, self.nodes, self.has_fence = draw, nodes, has_fence
+    def __init__(self, draw: random.Random, nodes: tuple[int, ...], setup: Setup) -> None:
+        self.draw, self.nodes, self.setup = draw, nodes, setup
         order = draw.sample(nodes, len(nodes))
         self.active, self.idle = order[0], order[-1]
         self.outage_max = survivable.PAIR_OUTAGE_MAX if len(nodes) == 2 else survivable.OUTAGE_MAX
         self.steps: list[Step] = []
         self.at = self.link_calm_at = self.synchronised_at = 0.0
-        self._add_service("a", draw.choice(SERVICES), order)
-        if draw.random() < 0.6:
+        self.has_replicas = draw.random() < 0.2
+        self._add_service("a", "data1" if self.has_replicas else draw.choice(SERVICES), order)
+        if self.has_replicas:
+            self.step("conf.add", "b", "ip2")
+            self.step("conf.with", "b", "a")
+        elif draw.random() < 0.6:
             first = draw.choice(order[:-1])
             self._add_service("b", "program2,ip2", [first, *(node for node in order if node != first)])
         self.at = survivable.START_TIME - 2.0
@@ -96,8 +100,8 @@ class _Story:
 
     def switch(self) -> None:
         """Let the switch fail. Its ports return together, or up to two seconds apart."""
-        may_be_long = len(self.nodes) == 2 and not self.has_fence
-        is_long = may_be_long and self.draw.random() < 0.5
+        may_be_long = len(self.nodes) == 2 and (self.setup.shared or not self.setup.fence)
+        is_long = may_be_long and self.draw.random() < 0.7
         seconds = self.draw.uniform(self.outage_max, 30.0) if is_long else self._seconds(self.outage_max)
         spread = min(self.draw.choice((0.0, 0.3, 2.0)), seconds / 2)
         self._pull_cables({node: seconds - spread * self.draw.random() for node in self.nodes})
@@ -108,9 +112,10 @@ class _Story:
         self.step("pause", self._node(), seconds, then=seconds)
 
     def restart(self) -> None:
+        exit_time = max(0.0, self.synchronised_at - self.at)  # the daemon may wait for a synchronisation
         self._maybe_slow_sync()
         node, seconds = self._node(), self._seconds(survivable.RESTART_MAX)
-        self.step("restart", node, seconds, then=seconds + RETURN_TIME)
+        self.step("restart", node, seconds, then=exit_time + seconds + RETURN_TIME)
         self._take_lock(node)
 
     def crash(self) -> None:
@@ -140,22 +145,26 @@ class _Story:
 
 
 EPISODES: Final[dict[Callable[[_Story], None], int]] = {
-    _Story.cable: 5, _Story.switch: 4, _Story.pause: 2, _Story.restart: 3, _Story.crash: 1, _Story.reboot: 3,
-    _Story.isolation: 1, _Story.reload: 1, _Story.clock: 1,
+    _Story.cable: 5, _Story.switch: 4, _Story.pause: 2, _Story.restart: 3, _Story.crash: 1,
+    _Story.reload: 1, _Story.clock: 1,
 }  # fmt: skip
 """The weight of each episode."""
+
+IDLE_NODE_EPISODES: Final[dict[Callable[[_Story], None], int]] = {_Story.reboot: 4, _Story.isolation: 1}
 
 
 def draw_survivals(seed: int, count: int | None = None) -> Plan:
     """Generate a plan with two or three episodes. A cluster has at least two nodes."""
     draw = random.Random(f"survivals {seed}")
     nodes = tuple(range(1, 1 + max(2, count or draw.choice((2, 3)))))
-    story = _Story(draw, nodes, has_fence=draw.random() < 0.6)
-    for episode in draw.choices(tuple(EPISODES), tuple(EPISODES.values()), k=draw.randint(2, 3)):
+    has_fence = draw.random() < 0.6
+    setup = Setup(fence=float(has_fence), shared=float(has_fence and draw.random() < 0.6))
+    story = _Story(draw, nodes, setup)
+    episodes = EPISODES if story.has_replicas else EPISODES | IDLE_NODE_EPISODES
+    for episode in draw.choices(tuple(episodes), tuple(episodes.values()), k=draw.randint(2, 3)):
         episode(story)
         story.at += RETURN_TIME + MARGIN + draw.choice((0.0, 5.0)) * draw.random()
     latency = LATENCIES[-1] if story.synchronised_at else draw.choice(LATENCIES)
     network = NetworkProfile(latency=latency, drift=draw.choice((0.0, 0.001)), knet=1.0)
     heal = round(max(story.at, story.synchronised_at), 3)
-    setup = Setup(fence=float(story.has_fence))
     return Plan(seed, nodes, network, heal=heal, steps=tuple(story.steps), setup=setup)
