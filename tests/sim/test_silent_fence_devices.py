@@ -13,6 +13,7 @@ from aisexec.services.fencing.silent_devices import LevelWatch, State
 from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.settings import Settings
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.fence_devices import Action
 from aisexec_tools.sim.cluster.fence_hardware import FenceHardware
 from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.conftest import variant
@@ -250,6 +251,26 @@ def test_silent_level_is_skipped_for_one_that_answers_or_has_no_status(levels):
     cluster = crash_with_silent_board(devices(levels))
     assert cluster.runs("web", "beta", within=2)
     assert has_logged(cluster, 2, "level 1 of alpha failed: board (fence_ipmilan) does not answer")
+
+
+def test_level_that_fails_at_once_keeps_its_turn_if_another_answers():
+    cluster = pair(devices("board, pdu"))
+    cluster.fence_devices.unreachable = {"board"}
+    asked, switch = [], cluster.fence_devices.switch
+    cluster.fence_devices.switch = lambda command, caller: asked.append(command) or switch(command, caller)
+    cluster.node("alpha").end("lost")
+    assert cluster.runs("web", "beta", within=NEW_RING + DELAY + 2)
+    assert any(Action.of(command)[::2] == ("fence_ipmilan", "off") for command in asked)
+
+
+def test_board_on_the_failed_switch_does_not_undo_the_race_at_an_outlet_that_answers():
+    cluster = pair(devices("board, pdu"))
+    cluster.partition([1], [2])
+    cluster.fence_devices.silent = {"board"}
+    cluster.pass_time(17)
+    cluster.fence_devices.silent = set()
+    cluster.pass_time(LEASE + 2 * DELAY)
+    assert powered_off(cluster) == ["beta"]
 
 
 def test_device_without_a_status_is_used_at_once():

@@ -76,6 +76,8 @@ class LevelWatch:
         self.state = State.ASKED
         self.problem = ""
         """How the last query has failed, or an empty string."""
+        self.fails_at_once = False
+        """True if the last query has failed within the time limit, so its agent did not keep repeating it."""
         self._was_broken = any(monitor.failed_before_loss(peer.nodeid, one) for one in self._switches)
         self._time_limit = self._usual_time_limit()
         self._query: PowerQuery | None = None
@@ -132,6 +134,7 @@ class LevelWatch:
         assert self._next_step is not None
         self._next_step.cancel()
         self.problem = self._query.problem
+        self.fails_at_once = bool(self.problem) and self._context.now - asked_at < self._time_limit
         if self.problem and not self._was_broken:
             self._next_step = self._context.call_later(QUERY_PAUSE, self._ask)
             return
@@ -193,7 +196,7 @@ class SilentDevices:
         self._levels = self._levels_of(peer)
         for level in self._levels:
             if any(device.reports_power for device in level):
-                on_silent = partial(self.on_silent, peer.nodeid, level)
+                on_silent = partial(self._on_overdue, peer.nodeid, level)
                 watch = LevelWatch(self._monitor, peer, level, on_silent, partial(self.on_off, peer))
                 self._watches.append(watch)
                 watch.start(is_silent=is_silent)
@@ -230,8 +233,17 @@ class SilentDevices:
             return []
 
     def _unusable(self, nodeid: int) -> list[LevelWatch]:
-        is_watched = self._peer is not None and self._peer.nodeid == nodeid
-        return [watch for watch in self._watches if is_watched and watch.state not in USABLE]
+        if self._peer is None or self._peer.nodeid != nodeid:
+            return []
+        unusable = [watch for watch in self._watches if watch.state not in USABLE]
+        if any(watch.state is State.ANSWERS and not watch.problem for watch in self._watches):
+            # The fence goes ahead anyway, and an `off` that fails at once cannot arrive late.
+            return [watch for watch in unusable if not watch.fails_at_once]
+        return unusable
+
+    def _on_overdue(self, nodeid: int, level: Level) -> None:
+        if self.problem(nodeid, level):
+            self.on_silent(nodeid, level)
 
     def problem(self, nodeid: int, level: Level) -> str:
         """Return why a level must not be used now, or an empty string."""
