@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from aisexec.services.failover.amf.runner.node_probes import FLAPPING_TIME
+from aisexec_tools.sim.checkers.survivable import FLAPPING_TIME
 from tests.conftest import need, variant
 from tests.harness.installed import InstalledSite
 from tests.harness.reader import NUMBERS, SUBNET, init_cluster
@@ -107,7 +107,7 @@ def running(directory, names):
 
 @pytest.mark.parametrize(
     ("names", "outages"),
-    [variant(PAIR, (2.0,), tier="ci"), (PAIR, (0.8, 4.0)), (THREE, (0.7, 2.0, 3.5))],
+    [variant(PAIR, (1.0,), tier="ci"), (PAIR, (2.0, 4.0)), (THREE, (0.7, 2.0, 3.5))],
     ids=["two", "two-more", "three"],
 )
 def test_virtual_ip_stays_when_its_cable_is_back(tmp_path, names, outages):

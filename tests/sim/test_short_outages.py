@@ -2,7 +2,8 @@
 
 import pytest
 
-from aisexec.services.failover.amf.runner.node_probes import FLAPPING_TIME
+from aisexec.services.failover.amf.engine import Amf
+from aisexec_tools.sim.checkers.survivable import FLAPPING_TIME
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.run import simulation_of
 from aisexec_tools.sim.guard.network import DEFAULT_DEVICE
@@ -67,7 +68,7 @@ def test_service_stays_when_its_cable_is_back(count, outages, text):
 @pytest.mark.parametrize("count", [2, 3])
 def test_service_stays_beside_a_node_of_the_previous_release(count):
     cluster = Cluster(count, steps="0 release 2 previous\n0.5 restart 2 0.1\n")
-    cluster.pull([1], 2)
+    cluster.pull([1], 1)
     cluster.assert_unharmed()
 
 
@@ -114,6 +115,15 @@ def test_service_leaves_a_cable_that_fails_again(count, up):
     cluster.wait(up)
     cluster.pull([1], 1)
     cluster.assert_moves(within=0.6)
+
+
+def test_single_node_reports_its_failed_link_and_lets_the_token_rest():
+    cluster = Cluster(1, web("eth1"))
+    cluster.machines[1].guard.kernel.set_carrier("eth1", is_up=False)
+    cluster.wait(0.6)
+    amf = cluster.machines[1].executive.services[Amf.id]
+    assert [fitness.reason for fitness in amf.table.fitness.values()] == ["eth1 has no carrier"]
+    assert not amf.wants_token
 
 
 @pytest.mark.parametrize("pulled", [(1, 2), (2,)], ids=["switch", "standby"])
