@@ -24,7 +24,7 @@ from aisexec.node.sync import Sync
 from aisexec.services.base.links import Links
 from aisexec.services.base.machine import Machine
 from aisexec.services.base.newest_quorum import NewestQuorum
-from aisexec.services.base.service import Service
+from aisexec.services.base.service import Service, SyncWait
 from aisexec.services.base.slices import Slices
 from aisexec.services.base.timers import Alarm
 from aisexec.totem.stack import Totem
@@ -67,6 +67,8 @@ class Node(Protocol):
     slices: Slices
     services: dict[int, Service]
 
+    @property
+    def ring_has_quorum(self) -> bool: ...
     def emit(self, effect: ExecutiveEffect) -> None: ...
     def emit_event(self, event: EventEffect) -> None: ...
     def respond(self, client: int, message: bytes | tuple[Buffer, ...]) -> None: ...
@@ -166,6 +168,14 @@ class ServiceContext:
     @property
     def early_token(self) -> float:
         return self._executive.totem.early_token
+
+    @property
+    def sync_wait(self) -> SyncWait | None:
+        return self._executive.sync.wait
+
+    @property
+    def ring_has_quorum(self) -> bool:
+        return self._executive.ring_has_quorum
 
     @property
     def quorate(self) -> bool:

@@ -630,6 +630,11 @@ class Executive(NodeState):
         self._traffic.sent[_ident(parts[0])[0]] -= 1
         return True
 
+    @property
+    def ring_has_quorum(self) -> bool:
+        """Implements `Context.ring_has_quorum`."""
+        return self._has_quorum and (self.ready or (self.sync.running and self._has_arrived()))
+
     def decide_quorum(self, quorate: bool) -> None:
         """Implements `Context.decide_quorum`. A node that is still looking for its peers is never quorate.
 
@@ -639,7 +644,10 @@ class Executive(NodeState):
         """
         if quorate != self._has_quorum and self.held is not None:
             self._exempt(frozenset() if quorate else QUORUM_SOCKETS)
+        is_news = quorate != self._has_quorum
         self._has_quorum = quorate
+        if is_news and not self.ready and (ledger := self.services.get(Ledger.id)) is not None:
+            ledger.on_quorum_changed()  # an early term follows `ring_has_quorum`
         quorate = quorate and self.ready
         if quorate != self.quorate:
             self.quorate = quorate

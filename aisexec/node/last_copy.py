@@ -61,7 +61,9 @@ class LastCopy:
             return False
         if executive.sync.running:
             self._sync_deadline, self._settle_deadline = min(self._sync_deadline, now + SYNC_TIMEOUT), inf
-            return bool(self._transfers) or now < self._sync_deadline
+            ledger = cast("Ledger | None", executive.services.get(Ledger.id))
+            can_await_hellos = awaits_hellos and ledger is not None and ledger.is_sync_harmless
+            return bool(self._transfers) or now < self._sync_deadline or can_await_hellos
         self._note(self._describe_transfers(data))
         if self._transfers:
             self._sync_deadline = self._settle_deadline = inf

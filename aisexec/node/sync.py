@@ -32,7 +32,7 @@ from aisexec.services.base.messages import (
     ServiceBuild,
     SyncMessage,
 )
-from aisexec.services.base.service import Service
+from aisexec.services.base.service import Service, SyncWait
 from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.cpg.joinlist import SERVICE as CPG
 from aisexec.services.data.ckpt.messages import SERVICE as CKPT
@@ -49,6 +49,14 @@ What a service sends must not depend on the activation of another service of its
 * The ledger, the definitions and durable state announce that decision, and choose whose state applies.
 * The services from ckpt on merge their state by that choice.
 """
+
+ROUND_SUBJECTS: Final = (
+    "the configuration",
+    "process groups and quorum",
+    "the ledger and durable state",
+    "checkpoints, locks, queues and services",
+)
+"""What the status calls each of these rounds."""
 
 PACED_STEP_INTERVAL: Final = 0.005
 """Seconds between the steps of a service that waits for a client, such as the quorum device.
@@ -126,6 +134,7 @@ class Sync(SyncState):
         self._received: set[int] = set()
         self._rounds: list[list[Service]] = []
         """This node's services in each round. A round may have services of other members only."""
+        self._subjects: list[str] = []
         self._index = 0
         self._sending: list[Service] = []
         """The services of the current round that have not yet sent all their state."""
@@ -190,6 +199,14 @@ class Sync(SyncState):
         """True if no member runs corosync."""
         return self.aisexec_members.issuperset(self._members)
 
+    @property
+    def wait(self) -> SyncWait | None:
+        """Implements `Context.sync_wait`."""
+        if self._state is State.IDLE:
+            return None
+        subject = "the list of services" if self._state is State.BUILDING else self._subjects[self._index]
+        return SyncWait(frozenset(self._members) - self._received, subject)
+
     def runs_corosync(self, nodeid: int) -> bool:
         """Return True if a member's service list has arrived, and lacks aisexec's mark."""
         has_arrived = self._state is not State.BUILDING or nodeid in self._received
@@ -244,15 +261,17 @@ class Sync(SyncState):
                 self._host.refuse_outdated(member)
         else:
             self.protocol_level = min(self._levels.values(), default=OLDEST_LEVEL)
-            self._rounds = self._plan_rounds()
+            rounds = self._plan_rounds()
+            self._rounds = [[self._own[number] for number in ids if number in self._own] for ids in rounds]
+            self._subjects = [ROUND_SUBJECTS[bisect_right(ROUND_STARTS, ids[0])] for ids in rounds]
             self._start(0)
 
-    def _plan_rounds(self) -> list[list[Service]]:
-        """Divide the services into rounds. All members get the same rounds from the same service lists."""
+    def _plan_rounds(self) -> list[list[int]]:
+        """Divide the service ids into rounds. All members get the same rounds from the same service lists."""
         are_shared = self.all_run_aisexec
         numbers = sorted({*self._own, *self._members_by_service})
         rounds = groupby(numbers, lambda number: bisect_right(ROUND_STARTS, number) if are_shared else number)
-        return [[self._own[number] for number in group if number in self._own] for _, group in rounds]
+        return [list(group) for _, group in rounds]
 
     def _on_barrier(self, nodeid: int) -> None:
         if self._state is not State.PROCESSING or not self._all_received(nodeid):

@@ -1,4 +1,4 @@
-"""A join that cannot finish stops the other nodes' services, and the log and the status name the cause."""
+"""The log and the status name the cause of a join that cannot finish. An early stall stops the services."""
 
 import pytest
 
@@ -7,6 +7,7 @@ from aisexec.icmap import text, u32
 from aisexec.services.failover.amf.cluster.exit_waits import SYNC_WAIT
 from aisexec.totem import wire
 from aisexec_ipc.status.advice import WAIT, Act
+from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.network import Fault
 from tests.harness.shared.sim.alerts import started
 
@@ -50,13 +51,16 @@ def logged(cluster, nodeid, words):
     return [line for line in cluster.log(nodeid) if words in line]
 
 
-@pytest.mark.parametrize("join", [join_behind_narrow_path, join_without_last_barriers])
-def test_log_and_rows_name_the_stalled_synchronisation_and_its_node(join):
+@pytest.mark.parametrize(
+    ("join", "keeps_running"), [(join_behind_narrow_path, False), (join_without_last_barriers, True)]
+)
+def test_log_and_rows_name_the_stalled_synchronisation_and_its_node(join, keeps_running):
     cluster = without_gamma()
     join(cluster)
     cluster.pass_time(10)
-    assert cluster.running("web") == []
-    assert logged(cluster, 1, "lease expired, stopping")[0].endswith("messages do not reach gamma")
+    assert cluster.running("web") == ["alpha"] * keeps_running
+    if not keeps_running:
+        assert logged(cluster, 1, "lease expired, stopping")[0].endswith("messages do not reach gamma")
     for nodeid in cluster.nodes:
         (line,) = logged(cluster, nodeid, "Synchronisation is stalled")
         assert "do not reach gamma" in line
@@ -68,6 +72,7 @@ def test_log_and_rows_name_the_stalled_synchronisation_and_its_node(join):
         assert web.reason.startswith("Synchronisation is stalled: messages do not reach gamma")
         assert [step.act for step in web.advice.steps] == [Act.REMOVE_CAUSE, Act.CONFIGURE, Act.CONFIGURE]
         assert not web.in_transition
+        assert web.state is (Health.DEGRADED if keeps_running else Health.UNKNOWN)
         assert "quorum" not in " ".join(cluster.why("web", name))
     cluster.heal()
     assert cluster.wait(lambda: cluster.running("web"), 10)
@@ -129,7 +134,8 @@ def test_normal_synchronisation_keeps_its_texts():
     join_behind_narrow_path(cluster)
     assert cluster.wait(lambda: cluster.totem(1).stats.mcast_retx, 5)
     (web,) = cluster.health().services
-    assert (web.reason, web.advice) == ("The membership is changing.", WAIT)
+    assert web.reason.startswith("The membership is changing: waiting for ")
+    assert web.advice == WAIT
     cluster.heal()
     cluster.pass_time(6)
     assert cluster.running("web") == ["alpha"]

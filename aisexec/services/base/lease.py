@@ -80,6 +80,8 @@ class Lease:
         self._since = 0.0
         """Start of the lease: the time of the last token rotation that counts."""
         self._valid = False
+        self.is_early = False
+        """True while the lease is renewed although the services are synchronising, and so cannot send."""
         self.resumed_at = float("-inf")
         """The end of the latest pause that has delayed a renewal."""
         self._due_at = 0.0
@@ -95,6 +97,11 @@ class Lease:
     def valid(self, valid: bool) -> None:
         self._count_token()
         self._valid = valid
+        self.is_early = False
+
+    def renew_early(self) -> None:
+        """Make the lease valid during a synchronisation. The caller has checked that it has not expired."""
+        self._valid = self.is_early = True
 
     def _count_token(self) -> None:
         if self._valid:
@@ -136,8 +143,11 @@ class Lease:
         self._alarm = self._context.call_later(min(left, pause), self._on_timer)
 
     def request_renewal(self) -> None:
-        """Multicast a renewal, which extends the lease when it is delivered."""
-        self._renew(int(self._context.now / _MICROSECOND))
+        """Multicast a renewal, which extends the lease when it is delivered, or only move the token."""
+        if self.is_early:
+            self._context.want_token()
+        else:
+            self._renew(int(self._context.now / _MICROSECOND))
 
     def _on_timer(self) -> None:
         if self._context.now - self._due_at > PAUSE_MIN:

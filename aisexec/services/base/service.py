@@ -50,6 +50,13 @@ class Pipeline:
     unanswered: int = 0
 
 
+class SyncWait(NamedTuple):
+    """The members that have not finished a round of the synchronisation, and that round's subject."""
+
+    members: frozenset[int]
+    subject: str
+
+
 class Context(Protocol):
     """Everything that a service can ask of the executive."""
 
@@ -142,6 +149,14 @@ class Context(Protocol):
     @property
     def early_token(self) -> float:
         """The seconds of `totem.early_token` while all members have agreed to it, and otherwise 0."""
+
+    @property
+    def sync_wait(self) -> SyncWait | None:
+        """What the current round of the synchronisation waits for, or None if no round is in progress."""
+
+    @property
+    def ring_has_quorum(self) -> bool:
+        """Like `quorate`, but also True while a starting daemon lacks only the end of the synchronisation."""
 
     @property
     def quorate(self) -> bool:

@@ -6,6 +6,7 @@ and the eight rules, and tests/model/ledger.pml checks them.
 The comments use these terms:
 
     term        a period in which one ring may act; it is fresh if it continues no earlier term
+    early       a term is early while the services synchronise; it only renews leases until it is opened
     charter     the agreed cluster configuration; a node keeps several while the configuration changes
     wish        the charter that one node proposes
     use         a kind of resource: locks, services or durable state

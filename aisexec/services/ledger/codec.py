@@ -15,6 +15,8 @@ from aisexec.services.base.typed_json import plain, typed
 from aisexec.services.ledger.charter import Charter, Charters, Use
 from aisexec.services.ledger.facts import (
     SERVICE,
+    AskRenewal,
+    BeginEarlyTerm,
     BeginTerm,
     Change,
     ConfirmOff,
@@ -23,6 +25,7 @@ from aisexec.services.ledger.facts import (
     Hello,
     LedgerMessage,
     Memory,
+    OpenTerm,
     Status,
 )
 
@@ -34,7 +37,7 @@ FILE_FORMAT: Final = 3
 
 _HEAD: Final = struct.Struct("<QB")
 """The header: the ring's sequence number, and the index of the message type in `_KINDS`. JSON follows."""
-_KINDS: Final = (Hello, Status, BeginTerm, EndTerm, Change, ConfirmOff)
+_KINDS: Final = (Hello, Status, BeginTerm, EndTerm, Change, ConfirmOff, AskRenewal, BeginEarlyTerm, OpenTerm)
 
 MESSAGE_SIZE: Final = EXEC_HEADER.size + _HEAD.size
 
@@ -67,7 +70,7 @@ def _decode(kind: int, body: bytes) -> LedgerMessage:
         _check(message.charters)
     if isinstance(message, Hello | Status):
         _check(Charters(((message if isinstance(message, Status) else message.status).wish,)))
-    if isinstance(message, Hello | BeginTerm):
+    if isinstance(message, Hello | BeginTerm | BeginEarlyTerm):
         _check_memory(message.memory)
     if isinstance(message, ConfirmOff):
         _check_32_bits([message.nodeid])

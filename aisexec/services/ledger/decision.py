@@ -66,6 +66,8 @@ class Decision(NamedTuple):
     """The current term, or None if this node may not act."""
     clear: Use = Use.NONE
     settled: Use = Use.NONE
+    renewable: Use = Use.NONE
+    """The uses whose unexpired lease an early term renews. `is_deciding` is still True in such a term."""
     is_sole: bool = False
     """True if no other partition can have a term now, or has had one that this term does not know of."""
     lineage: int = 0
@@ -157,6 +159,8 @@ def decide(facts: Facts, now: float) -> Decision:
         requires_fence=requires_fence(facts),
         is_fenced_first=all(Use.SERVICES in charter.fenced_for(here) for charter in charters.each),
     )
+    if ring.has_early_term and facts.is_quorate and decision.may_hold:
+        return decision._replace(renewable=renewable(facts))
     if not (ring.has_term and facts.is_quorate):
         return decision
     proven_off = removed(facts, charters.removed)
@@ -183,6 +187,18 @@ def decide(facts: Facts, now: float) -> Decision:
     assert decision.lease <= charters.awaited_lease
     assert decision.expires_at > now
     return decision
+
+
+def renewable(facts: Facts) -> Use:
+    """Rule LEASE: return the uses that this node may renew in an early term.
+
+    If the ring ends before the term is opened, the other members wait only for a node that has asked, and
+    only for the uses that they have not released.
+    """
+    if facts.nodeid not in facts.ring.renewing:
+        return Use.NONE
+    own_waits = (wait for wait in facts.memory.waits if wait.nodeid == facts.nodeid)
+    return facts.memory.settled & ~next((wait.released for wait in own_waits), Use.NONE)
 
 
 def is_sole(charters: Charters, clear: Use, settled: Use) -> bool:

@@ -10,6 +10,7 @@ from typing import ClassVar, Final, cast
 from aisexec import icmap
 from aisexec.config.types.lease_length import STOPPING
 from aisexec.config.types.options import ExecutiveOptions
+from aisexec.services.base.messages import LEVEL_1_13_0
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.base.timers import Alarm
 from aisexec.services.base.typed_json import plain
@@ -22,15 +23,19 @@ from aisexec.services.ledger.explanations import Explanations
 from aisexec.services.ledger.facts import (
     NO_TERM,
     SERVICE,
+    AskRenewal,
+    BeginEarlyTerm,
     BeginTerm,
     Change,
     ConfirmOff,
+    CoordinatorMessage,
     EndTerm,
     Facts,
     Handover,
     Hello,
     LedgerMessage,
     Memory,
+    OpenTerm,
     Ring,
     Services,
     Status,
@@ -75,7 +80,12 @@ class Ledger(Service):
         self._has_charter = False
         """False until this node has an agreed charter. Until then, a reload replaces its charters."""
         self._subscribers: list[Callable[[], None]] = []
+        self._leases: list[Callable[[], bool]] = []
         self._unsent: list[bytes] = []
+        self._came_along: Set[int] = frozenset()
+        """The members that have come straight from this node's last term, which had no wait for them."""
+        self._open_lineage = 0
+        """The `lineage` of the last term that was opened."""
         self._sent_status: Status | None = None
         """The status that this node last sent in this ring, or None before it has sent its hello."""
         self._is_proposing = False
@@ -98,6 +108,29 @@ class Ledger(Service):
     def subscribe(self, on_change: Callable[[], None]) -> None:
         """Call `on_change` whenever `decision` has changed."""
         self._subscribers.append(on_change)
+
+    def add_lease(self, is_held: Callable[[], bool]) -> None:
+        """Ask for an early term in each new ring in which `is_held` says that a lease has yet to expire."""
+        self._leases.append(is_held)
+
+    @property
+    def renewing(self) -> Set[int]:
+        """The members whose leases an early term is renewing."""
+        ring = self.facts.ring
+        return ring.renewing if ring.has_early_term else frozenset()
+
+    @property
+    def is_sync_harmless(self) -> bool:
+        """True while a synchronisation makes progress and costs this node no lease, so that an exit can wait.
+
+        A node that exits before the synchronisation has ended cannot announce that, and counts as lost.
+        """
+        context = self.context
+        ring = self.facts.ring
+        if not (context.quorate and context.sync_wait and context.nodeid in ring.statuses):
+            return False
+        keeps_lease = ring.has_early_term or context.nodeid not in ring.renewing
+        return keeps_lease and context.check_stall(at_once=True) is None
 
     @property
     def members(self) -> Set[int]:
@@ -174,8 +207,7 @@ class Ledger(Service):
             self._update()
 
     def on_quorum_changed(self) -> None:
-        self.facts.is_quorate = self.context.quorate
-        if not self.context.quorate:
+        if not self.context.ring_has_quorum:
             self._vote_needed_since = -inf
         self._update()
 
@@ -238,6 +270,7 @@ class Ledger(Service):
 
     def _decide(self) -> Decision:
         facts = self.facts
+        facts.is_quorate = self.context.ring_has_quorum
         self._read_wish()
         self._record_times(facts.nodeid, facts.services.times)
         decision = decide(facts, self.context.now)
@@ -260,7 +293,7 @@ class Ledger(Service):
         if self._has_charter:
             self._storage.store(facts)
         status = self._status()
-        if self._sent_status not in (None, status) and facts.ring.is_synchronised:
+        if self._sent_status not in (None, status) and facts.ring.has_agreed:
             self._sent_status = status
             self._send(status)
         self._coordinate(decision)
@@ -318,38 +351,43 @@ class Ledger(Service):
         self.facts.times[nodeid] = times
 
     def _coordinate(self, decision: Decision) -> None:
-        """On the coordinator, send the next `BeginTerm`, `EndTerm` or `Change` that is due.
+        """On the coordinator, send the next message that is due to begin, open or end a term, or `Change`.
 
         The coordinator is the member with the lowest id. It has at most one such message in flight.
         """
         facts = self.facts
         ring = facts.ring
         now = self.context.now
-        if self._is_proposing or self._is_broken or not ring.is_synchronised:
+        if self._is_proposing or self._is_broken or not (ring.is_synchronised or ring.has_early_term):
             return
         if facts.nodeid != min(ring.statuses, default=None):
             return
-        message: LedgerMessage | None
-        if not ring.has_term:
-            term = TermId(ring.seq, max(self.context.wall_time, facts.memory.term.time + 1) % 2**64)
-            message = terms.begin_term(facts, term, now)
+        message: CoordinatorMessage | None
+        if not (ring.has_term or ring.has_early_term):
+            message = terms.begin_term(facts, self._next_term(), now)
             if message is None and not ring.is_decided:
                 message = EndTerm()  # the members wait for a decision, even if it is that there is no term
         elif not terms.keeps_term(facts):
             message = EndTerm()
+        elif ring.has_early_term:
+            message = OpenTerm() if ring.is_synchronised else None
         else:
             charters = changes.next_change(facts, decision)
             message = None if charters is None else Change(charters)
         if message is not None:
             self._is_proposing = True
-            if not isinstance(message, EndTerm):
+            if isinstance(message, BeginTerm | Change):
                 facts.proposed_at = now
             self._send(message)
+
+    def _next_term(self) -> TermId:
+        facts = self.facts
+        return TermId(facts.ring.seq, max(self.context.wall_time, facts.memory.term.time + 1) % 2**64)
 
     # Messages.
 
     def _send(self, message: LedgerMessage) -> None:
-        if self.facts.ring.is_synchronised and not self._is_broken:
+        if self.facts.ring.has_agreed and not self._is_broken:
             self._unsent.append(codec.encode(self.facts.ring.seq, message))
             self.on_token_passed()
 
@@ -376,56 +414,70 @@ class Ledger(Service):
             self.wait_for_clients(self.context.now + message.stopping_ms / 1000)
         if ring_seq != ring.seq or sender not in ring.members:
             return
-        if isinstance(message, BeginTerm | EndTerm | Change):
+        if isinstance(message, CoordinatorMessage):
             if sender != min(ring.statuses, default=None):
                 return
             self._is_proposing = False
         match message:
-            case Hello(status, memory) if not ring.is_synchronised:
+            case AskRenewal() if not ring.has_agreed:
+                ring.renewing.add(sender)
+            case Hello(status, memory) if not ring.has_agreed:
                 ring.statuses[sender] = status
                 self._record_times(sender, status.times)
                 ring.memories[sender] = memory.shifted(self.context.now)
             case Status() if sender in ring.statuses:
                 ring.statuses[sender] = message
                 self._record_times(sender, message.times)
+            case BeginTerm() | OpenTerm() if not ring.is_synchronised:
+                # This node has not synchronised, so it misses a term in which the other members may act. It
+                # forgets its last term, because otherwise, as a witness, it would later claim to know it all.
+                facts.memory = Memory(facts.memory.charters, facts.memory.has_had_state)
             case BeginTerm():
-                self._on_begin_term(message)
+                self._join_term(message)
+                self._open_term()
+            case BeginEarlyTerm() if not ring.has_agreed:
+                self._join_term(message)
+                ring.has_had_early_term = True
+                ring.has_early_term = not self._is_broken
+            case OpenTerm() if facts.has_had_term:
+                self._open_term()
             case EndTerm():
-                if ring.has_term:
+                if ring.has_term or ring.has_early_term:
                     self._vote_needed_since = -inf
-                ring.has_term = False
-                ring.is_decided = not self._is_broken
-            case Change(charters) if facts.has_had_term:
+                ring.has_term = ring.has_early_term = False
+                ring.is_decided = ring.is_synchronised and not self._is_broken
+            case Change(charters) if ring.is_synchronised and facts.has_had_term:
                 self._adopt(charters)
             case ConfirmOff():
                 self._on_confirm_off(message)
-        if ring.is_synchronised:
+        if ring.has_agreed:
             self._update()
 
-    def _on_begin_term(self, message: BeginTerm) -> None:
+    def _join_term(self, message: BeginTerm | BeginEarlyTerm) -> None:
+        """Become a witness of a new term, even if the ring has already broken."""
+        facts = self.facts
+        if not message.previous == facts.memory.term != NO_TERM:
+            facts.lineage += 1
+        self._adopt(message.memory.charters)
+        facts.memory = message.memory.shifted(self.context.now)
+        facts.ring.memories = {}  # all members now have the same memory
+        self._has_charter = True
+        self._vote_needed_since = inf if self.context.ring_has_quorum else -inf
+
+    def _open_term(self) -> None:
+        """Let the term act. Its members may be granted something now, so their releases end."""
         facts = self.facts
         ring = facts.ring
-        if not ring.is_synchronised:
-            # This node has not synchronised, so it misses the new term, in which the other members may act.
-            # It forgets its previous term, because otherwise, as a witness, it would later claim that no term
-            # had followed.
-            facts.memory = Memory(facts.memory.charters, facts.memory.has_had_state)
-            return
-        continues = message.previous == facts.memory.term != NO_TERM
-        if not continues:
-            facts.lineage += 1
-        waits = tuple(wait for wait in message.memory.waits if wait.nodeid not in ring.members)
-        self._adopt(message.memory.charters)
-        facts.memory = message.memory._replace(waits=waits).shifted(self.context.now)
-        ring.memories = {}  # all members now have the same memory
-        self._has_charter = True
-        # A ring that has already broken gives no term to act in, but this node still becomes a witness.
+        waits = tuple(wait for wait in facts.memory.waits if wait.nodeid not in ring.members)
+        facts.memory = facts.memory._replace(waits=waits)
+        ring.has_early_term = False
         ring.has_term = ring.is_decided = not self._is_broken
-        self._vote_needed_since = inf if facts.is_quorate else -inf
         # Apply the operator's confirmations, which the coordinator may have missed when it sent `BeginTerm`.
         for nodeid in sorted(ring.off):
             self._on_confirm_off(ConfirmOff(facts.memory.term, nodeid))
         ring.off = set()
+        continues = self._open_lineage == facts.lineage
+        self._open_lineage = facts.lineage
         self.fences.on_term(continues=continues)
 
     def _adopt(self, charters: Charters) -> None:
@@ -465,7 +517,7 @@ class Ledger(Service):
         if not self._is_broken:
             self._ended_at = context.ring_ended_at
             self._is_broken = True
-        facts.ring.has_term = facts.ring.is_decided = False
+        facts.ring.has_term = facts.ring.has_early_term = facts.ring.is_decided = False
         escorts = tuple(nodeid for nodeid in facts.memory.escorts if nodeid in change.members)
         facts.memory = facts.memory._replace(escorts=escorts)
         self._unsent = []
@@ -486,6 +538,8 @@ class Ledger(Service):
         if facts.has_had_term:
             self._vote_needed_since = min(self._vote_needed_since, context.last_rotation_at)
         known = {*facts.memory.charters.nodes, *members}
+        awaited = (wait.nodeid for wait in facts.memory.waits)
+        self._came_along = frozenset(trans).difference(awaited)
         facts.memory = facts.memory._replace(waits=self._waits_after_ring(self._ended_at))
         facts.ring = Ring(ring_id.seq, frozenset(members))
         facts.times = {nodeid: times for nodeid, times in facts.times.items() if nodeid in known}
@@ -496,21 +550,51 @@ class Ledger(Service):
         self.fences.on_new_ring()
 
     def sync_process(self) -> bool:
+        if self._sent_status is None and not self._send_hello():
+            return False
+        context = self.context
+        members = context.members_with(SERVICE)
+        if context.protocol_level < LEVEL_1_13_0 or context.nodeid != min(members, default=None):
+            return True
+        # The early term begins before the coordinator's barrier, so that no service's state can hold it up.
+        # A member whose barrier has come without a valid hello is not awaited.
+        silent = members - self.members
+        wait = context.sync_wait
+        if wait is not None and not silent.isdisjoint(wait.members):
+            return False
+        return bool(silent) or self._begin_early_term()
+
+    def _send_hello(self) -> bool:
         context = self.context
         facts = self.facts
-        if self._sent_status is not None:
-            return True
         self._read_wish()
+        if context.protocol_level >= LEVEL_1_13_0:
+            waits = terms.waits_for_hello(facts, self._came_along)
+            has_lease = any(is_held() for is_held in self._leases)
+            if has_lease and not context.multicast([codec.encode(facts.ring.seq, AskRenewal())]):
+                return False
+        else:
+            waits = tuple(wait for wait in facts.memory.waits if wait.nodeid not in facts.ring.members)
         memory = facts.memory._replace(kept_device_vote=facts.voted_since <= self._vote_needed_since)
         stopping_ms = ceil(1000 * max(0.0, self.clients_stop_at - context.now))
-        # Send only the waits for absent nodes. A term ignores waits for members, and decoding them would be
-        # costly in a large ring.
-        waits = tuple(wait for wait in memory.waits if wait.nodeid not in facts.ring.members)
         hello = Hello(self._status(), memory._replace(waits=waits).shifted(-context.now), stopping_ms)
         facts.proposed_at = context.now
         if context.multicast([codec.encode(facts.ring.seq, hello)]):
             self._sent_status = hello.status
         return self._sent_status is not None
+
+    def _begin_early_term(self) -> bool:
+        """Send `BeginEarlyTerm` if it would renew a lease. Return False if the send queue is full."""
+        context = self.context
+        facts = self.facts
+        facts.is_quorate = context.ring_has_quorum
+        message = terms.begin_early_term(facts, self._next_term(), context.now)
+        if message is None:
+            return True
+        if not context.multicast([codec.encode(facts.ring.seq, message)], safe=True):
+            return False
+        facts.proposed_at = context.now
+        return True
 
     def sync_activate(self) -> None:
         ring = self.facts.ring

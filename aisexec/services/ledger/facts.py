@@ -155,6 +155,24 @@ class BeginTerm(NamedTuple):
     """The term that this one continues, or NO_TERM if it continues none (a fresh term)."""
 
 
+class AskRenewal(NamedTuple):
+    """Precedes the hello of a member that holds something under a lease that has not expired."""
+
+
+class BeginEarlyTerm(NamedTuple):
+    """The coordinator begins a term before the services have synchronised. It only renews leases.
+
+    `memory` also has waits for members, because the term gives them nothing until it is opened.
+    """
+
+    memory: Memory
+    previous: TermId
+
+
+class OpenTerm(NamedTuple):
+    """The coordinator announces that the services have synchronised, so the early term permits everything."""
+
+
 class EndTerm(NamedTuple):
     """The coordinator announces that the ring has no term."""
 
@@ -177,7 +195,8 @@ class ConfirmOff(NamedTuple):
     is_running: bool = False
 
 
-LedgerMessage = Hello | Status | BeginTerm | EndTerm | Change | ConfirmOff
+CoordinatorMessage = BeginTerm | BeginEarlyTerm | OpenTerm | EndTerm | Change
+LedgerMessage = Hello | Status | AskRenewal | ConfirmOff | CoordinatorMessage
 
 
 class Services(NamedTuple):
@@ -219,12 +238,22 @@ class Ring:
     """The uses that each member has given up with its leave message."""
     off: set[int] = field(default_factory=set)
     """The absent nodes that an operator has confirmed off for the ring's next term."""
+    renewing: set[int] = field(default_factory=set)
+    """The members that have asked for an early term, which renews their leases and no others."""
     is_synchronised: bool = False
     is_decided: bool = False
-    """True from the coordinator's first `BeginTerm` or `EndTerm` until the ring breaks."""
+    """True once the synchronised ring has learned whether it has a term, and until the ring breaks."""
     has_term: bool = False
+    """True while the ring has an open term. An early term does not count."""
+    has_early_term: bool = False
+    has_had_early_term: bool = False
     changes: int = 0
     """The number of times that the members have adopted a set of charters."""
+
+    @property
+    def has_agreed(self) -> bool:
+        """True once all hellos are in and the members exchange the ledger's other messages."""
+        return self.is_synchronised or self.has_had_early_term
 
     @property
     def wishes(self) -> list[Charter]:
@@ -261,6 +290,7 @@ class Facts:
     lineage: int = 0
     """A counter that increases with each new term, unless that term continues this node's own last term."""
     is_quorate: bool = False
+    """True if the ring has quorum, even if this daemon serves no clients until it has synchronised."""
     is_forced: bool = False
     """True if an operator has set the expected votes in this ring so that absent nodes do not count."""
     voted_since: float = inf
@@ -292,5 +322,5 @@ class Facts:
 
     @property
     def has_had_term(self) -> bool:
-        """True if this node has been in a term of the current ring."""
-        return self.ring.is_synchronised and not self.ring.memories and self.memory.term != NO_TERM
+        """True if this node has been in a term of the current ring, even an early one."""
+        return self.ring.has_agreed and not self.ring.memories and self.memory.term != NO_TERM

@@ -12,7 +12,17 @@ from operator import or_
 
 from aisexec.config.types.lease_length import takeover_time, with_drift
 from aisexec.services.ledger.charter import Charter, Charters, Use, Voters, united
-from aisexec.services.ledger.facts import NO_TERM, UNLISTED, BeginTerm, Facts, Memory, StopTimes, TermId, Wait
+from aisexec.services.ledger.facts import (
+    NO_TERM,
+    UNLISTED,
+    BeginEarlyTerm,
+    BeginTerm,
+    Facts,
+    Memory,
+    StopTimes,
+    TermId,
+    Wait,
+)
 
 
 def keeps_term(facts: Facts) -> bool:
@@ -42,12 +52,27 @@ def begin_term(facts: Facts, term: TermId, now: float) -> BeginTerm | None:
         charters = _members_only(facts, charters)
     absent = (wait for wait in previous.waits if wait.nodeid not in ring.members)
     waits = tuple(wait.with_proof(Use.ALL) if wait.nodeid in ring.off else wait for wait in absent)
-    escorts = tuple(sorted(ring.members - ring.statuses.keys()))
-    memory = Memory(
-        charters, has_had_state=True, term=term, waits=waits, settled=previous.settled, escorts=escorts
-    )
+    memory = previous._replace(charters=charters, waits=waits)
+    return BeginTerm(_as_announced(facts, memory, term, now), previous.term)
+
+
+def begin_early_term(facts: Facts, term: TermId, now: float) -> BeginEarlyTerm | None:
+    """Return the message that begins a term before the last barrier, or None if it would renew no lease.
+
+    Only a continued term begins early. A fresh one would discard what the members know of each other.
+    """
+    if not (facts.is_quorate and facts.ring.renewing):
+        return None
+    previous = _continued(facts, facts.ring.memories, now)
+    if previous is None or not (previous.settled and has_majority(facts, previous.charters)):
+        return None
+    return BeginEarlyTerm(_as_announced(facts, previous, term, now), previous.term)
+
+
+def _as_announced(facts: Facts, memory: Memory, term: TermId, now: float) -> Memory:
+    escorts = tuple(sorted(facts.ring.members - facts.ring.statuses.keys()))
     # The members' clocks differ, so the message carries deadlines relative to the time of sending.
-    return BeginTerm(memory.shifted(-now), previous.term)
+    return memory._replace(term=term, escorts=escorts).shifted(-now)
 
 
 def has_majority(facts: Facts, charters: Charters) -> bool:
@@ -121,7 +146,12 @@ def stays_witness(charters: Charters, has_left_others: bool) -> bool:
 
 def device_is_witness(facts: Facts, witnesses: Iterable[Memory]) -> bool:
     """Return True if the quorum device cannot have voted for other nodes since the witnesses' term."""
-    return facts.voted_since <= facts.proposed_at and all(memory.kept_device_vote for memory in witnesses)
+    memories = list(witnesses)
+    # The hellos cover the time until they were sent, and the coordinator's own vote covers the rest.
+    # A starting daemon has no vote before its last barrier. It needs none if no absent node can get the vote.
+    is_complete = united(memory.charters for memory in memories).nodes <= facts.ring.members
+    has_not_moved = facts.voted_since <= facts.proposed_at or (is_complete and not facts.ring.is_synchronised)
+    return has_not_moved and all(memory.kept_device_vote for memory in memories)
 
 
 def _joined(waits: Iterable[Wait]) -> tuple[Wait, ...]:
@@ -258,12 +288,37 @@ def wait_for_member(facts: Facts, nodeid: int, ended_at: float) -> Wait:
 def after_ring(facts: Facts, ended_at: float) -> tuple[Wait, ...]:
     """Return the waits after the ring has broken, adding one for each other member of its term.
 
-    The new waits count from `ended_at`, because no member can renew its lease in a broken ring.
+    The new waits count from `ended_at`, because no member can renew its lease in a broken ring. A member
+    still has an earlier wait if the term was never opened.
     """
     ring = facts.ring
     memory = facts.memory
-    waits = {wait.nodeid: wait for wait in memory.waits}
+    waits = {wait.nodeid: wait for wait in memory.waits if wait.nodeid != facts.nodeid}
     if facts.has_had_term:
         for nodeid in (ring.members & memory.charters.nodes) - {facts.nodeid}:
-            waits[nodeid] = wait_for_member(facts, nodeid, ended_at)
+            wait = wait_for_member(facts, nodeid, ended_at)
+            waits[nodeid] = after_early_term(facts, waits[nodeid], wait) if nodeid in waits else wait
     return tuple(wait.with_proof(ring.left.get(nodeid, Use.NONE)) for nodeid, wait in sorted(waits.items()))
+
+
+def after_early_term(facts: Facts, earlier: Wait, renewed: Wait) -> Wait:
+    """Rule RELEASE: return the wait for a member of a term that was never opened.
+
+    The member has been granted nothing, so its releases and proofs still hold. It may have renewed a lease.
+    """
+    return _joined((earlier, renewed))[0] if earlier.nodeid in facts.ring.renewing else earlier
+
+
+def waits_for_hello(facts: Facts, obvious: Set[int]) -> tuple[Wait, ...]:
+    """Return this node's waits, with those that an early term needs for the members.
+
+    The `obvious` members have come along from an open term. Their waits are left out, because decoding them
+    would be costly in a large ring. A member without a wait gets the longest one when the term ends.
+    """
+    memory = facts.memory
+    waits = [wait for wait in memory.waits if wait.released or wait.nodeid not in obvious]
+    if memory.term != NO_TERM:  # the term knows that a node without a wait holds nothing
+        unawaited = facts.ring.members - {facts.nodeid, *(wait.nodeid for wait in memory.waits)}
+        idle = (wait_for_member(facts, nodeid, 0.0) for nodeid in sorted(unawaited))
+        waits += (wait._replace(was_member=False, released=Use.ALL) for wait in idle)
+    return tuple(waits)

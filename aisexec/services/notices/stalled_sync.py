@@ -1,10 +1,10 @@
-"""What the log and the status say about a membership change that waits for a lost message."""
+"""What the log and the status say about a synchronisation that waits for a member or a lost message."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from aisexec.services.base.service import Context
+from aisexec.services.base.service import Context, SyncWait
 from aisexec.services.history.node_events import node_name
 from aisexec.totem.types import Stall
 from aisexec_ipc.status.advice import NO_ADVICE, Act, Advice, abbreviate, act, configure
@@ -13,6 +13,12 @@ REPAIR: Final = "repair the network (check the MTU, packet filters, cable and sw
 
 SMALL_NETMTU: Final = 1200
 """With this `netmtu`, every frame and its IP and UDP headers fit into IPv6's minimum MTU of 1280 bytes."""
+
+
+def describe_sync_wait(context: Context, wait: SyncWait) -> str:
+    """Return a phrase that follows "waiting for"."""
+    names = abbreviate([node_name(context, nodeid) for nodeid in sorted(wait.members)])
+    return f"{names} to synchronise {wait.subject}"
 
 
 def describe_stalled_sync(context: Context, stall: Stall) -> str:
@@ -39,7 +45,5 @@ def smaller_packets(context: Context) -> Advice:
 def stalled_sync_line(context: Context, stall: Stall) -> str:
     """Return the log line. A joining node has only its log, because it does not serve clients yet."""
     advice = Advice.of(act(Act.REMOVE_CAUSE, subject=REPAIR)) | smaller_packets(context)
-    return (
-        f"Synchronisation is stalled: {describe_stalled_sync(context, stall)}. No lease is renewed meanwhile,"
-        f" so services can stop on all members. {advice.text}"
-    )
+    cause = describe_stalled_sync(context, stall)
+    return f"Synchronisation is stalled: {cause}. No service can start or move meanwhile. {advice.text}"

@@ -5,7 +5,7 @@ The clause TERM_EVERY has the fault `ledger-term-every`, and so on.
 
 from __future__ import annotations
 
-from collections.abc import Set
+from collections.abc import Callable, Set
 
 from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.data.lck.engine import Lck
@@ -181,6 +181,34 @@ def _lease_term() -> Patches:
         start(self)
 
     return [(Ledger, "start", start_trusting)]
+
+
+@mutation("ledger-lease-asked", "an early term renews the lease of a node that has not asked", *TWO_HOLDERS)
+def _lease_asked() -> Patches:
+    add_lease = Ledger.add_lease
+
+    def on_first_node(self: Ledger, is_held: Callable[[], bool]) -> None:
+        if self.context.nodeid == 1:
+            add_lease(self, is_held)
+
+    return [(Ledger, "add_lease", on_first_node), (decision, "renewable", lambda facts: facts.memory.settled)]
+
+
+@mutation("ledger-release-renewed", "the wait for a node ignores its renewals in an early term", *TWO_HOLDERS)
+def _release_renewed() -> Patches:
+    return [(terms, "after_early_term", lambda facts, earlier, renewed: earlier)]
+
+
+@mutation("ledger-release-open", "a member stays released after its early term was opened", *TWO_HOLDERS)
+def _release_open() -> Patches:
+    open_term = Ledger._open_term
+
+    def keeping_releases(self: Ledger) -> None:
+        for wait in self.facts.memory.waits:
+            self.leave(wait.nodeid, wait.released)
+        open_term(self)
+
+    return [(Ledger, "_open_term", keeping_releases)]
 
 
 @mutation("ledger-never-commits", "a term keeps all its charters for ever", "ledger progress")

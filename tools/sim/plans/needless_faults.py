@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from aisexec.net.knet.view import KnetLinks
 from aisexec.services.failover.amf.runner.node_probes import Probe
+from aisexec.services.ledger import terms
 from aisexec_tools.sim.checkers.needless_stops import PROPERTY
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 
@@ -18,6 +19,11 @@ def _old_link_failure() -> Patches:
 @MUTATIONS.add("link-failure-queued", "a report waits in the send queue until the link is back", PROPERTY)
 def _link_failure_queued() -> Patches:
     return [(Probe, "_on_new_verdict", lambda self, has_failed: None)]
+
+
+@MUTATIONS.add("no-early-term", "no lease is renewed before the last barrier", PROPERTY)
+def _no_early_term() -> Patches:
+    return [(terms, "begin_early_term", lambda facts, term, now: None)]
 
 
 @MUTATIONS.add("slow-pings", "an unreachable node is pinged at the usual rate", PROPERTY)

@@ -91,6 +91,7 @@ class Lck(Service):
             lambda number: self._outbox.send(RenewLease(context.wall_time, number)),
             self._on_lease_expired,
         )
+        ledger.add_lease(lambda: self._has_lease)
         policy = GrantPolicy(
             self._can_rely_on_grants,
             self._withholds,
@@ -310,6 +311,11 @@ class Lck(Service):
     def _may_be_replaced(self) -> bool:
         return self._ledger.decision.may_be_replaced(Use.LOCKS)
 
+    @property
+    def _has_lease(self) -> bool:
+        """True if local clients hold locks under a lease that has not expired."""
+        return self._requests.has_holders and self._may_be_replaced and self._lease.seconds > 0
+
     def _on_lease_expired(self) -> None:
         """Tell local holders that their locks are lost, unless no other node can take them over."""
         if self._may_be_replaced:
@@ -319,6 +325,10 @@ class Lck(Service):
         """On the coordinator, multicast the current claim, so that all members apply it at the same point."""
         context, decision = self.context, self._ledger.decision
         if not self._synchronised or decision.is_deciding:
+            if Use.LOCKS in decision.renewable and self._has_lease:
+                self._lease.renew_early()
+            else:
+                self._lease.valid = False
             return
         claim = decision.claim(Use.LOCKS)
         self._resume_lease()  # a lease that has expired is reported before it is renewed

@@ -61,7 +61,7 @@ def test_message_that_no_node_can_have_sent_is_an_anomaly(message):
         codec.decode(codec.encode(12, message))
 
 
-@pytest.mark.parametrize("rest", [b"\x06[]", b"\x03[1]", b"\x03\xff", b"\x03" + b"[" * 5000], ids=range(4))
+@pytest.mark.parametrize("rest", [b"\x09[]", b"\x03[1]", b"\x03\xff", b"\x03" + b"[" * 5000], ids=range(4))
 def test_unknown_type_or_body_is_an_anomaly(rest):
     with pytest.raises(AnomalyError):
         codec.decode(bytes(codec.MESSAGE_SIZE - 1) + rest)

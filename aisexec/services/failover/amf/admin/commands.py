@@ -199,7 +199,8 @@ class Commands:
             lines += [f"Health: {service.state}. {service.reason}"] * bool(service.reason)
             if service.advice and service.advice != see_why(service.name):
                 lines.append(f"Next step: {service.next_step}")
-        if stalled_sync:  # The ledger has not decided on the new ring, and would claim to wait for quorum.
+        # The ledger has not decided on the new ring, and would claim to wait for quorum.
+        if stalled_sync or self._context.sync_wait:
             return lines
         unsure = map(self._ledger.fences.name_of, sorted(self._status.awaited))
         waits = [

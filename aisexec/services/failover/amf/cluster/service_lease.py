@@ -16,7 +16,7 @@ from aisexec.services.failover.amf.messages import RenewLease, Send
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.decision import Claim
-from aisexec.services.notices.stalled_sync import describe_stalled_sync
+from aisexec.services.notices.stalled_sync import describe_stalled_sync, describe_sync_wait
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
 UNLIMITED_LEASE: Final = 10 * 365 * 86400.0
@@ -66,6 +66,8 @@ class ServiceLease:
         self._inputs: object = None
         """The inputs of `_update_limit` at its last run, so that it runs again only when they change."""
         self.pause_recovery = PauseRecovery(self._context, takeover.ledger, self.lease, self._stop_services)
+        # A restarted daemon may join before the guard has reported what it has kept running.
+        takeover.ledger.add_lease(lambda: self._has_unexpired_lease or not status.is_guard_ready)
 
     @property
     def _has_work(self) -> bool:
@@ -81,18 +83,36 @@ class ServiceLease:
         return self._local.is_busy and not self._local.inventory.is_searching
 
     @property
+    def _has_unexpired_lease(self) -> bool:
+        """True if this node's services depend on a lease that still runs.
+
+        Only the guard knows the end of an earlier daemon's lease. If that has passed, the guard is stopping
+        the services, and a renewal does not change that. An inherited lease without an end needs no renewal.
+        """
+        if not (self._status.participates and self._takeover.may_be_replaced):
+            return False
+        if self.lease.is_running or self._guard_lease_end:
+            return self.lease.is_running and self.lease.seconds > 0
+        is_inherited = self._readoption.is_pending and self._local.host.mode is Mode.HOLD
+        is_limited = Use.SERVICES not in self._takeover.ledger.decision.inherited
+        return is_inherited and is_limited and self._runs_services
+
+    @property
     def _keeps_inherited_work(self) -> bool:
         """True if the lease is to be renewed for services that an earlier daemon started.
 
         The table must show those services, and the ledger must allow this node to hold them. The renewal
         cannot wait until re-adoption has ended. Re-adoption ends only after the coordinator's `Go` message
         has allowed the partition to run services, and another member can delay `Go` until the lease is over.
+        An early term has no table yet. It renews only what the ledger has not released.
         """
         readoption = self._readoption
         local = self._local
-        if not (readoption.is_pending and local.host.mode is Mode.HOLD and self._status.is_ready):
+        if not (readoption.is_pending and local.host.mode is Mode.HOLD and local.is_busy):
             return False
-        return self.lease.valid and self.lease.seconds > 0 and local.is_busy and not readoption.has_unlisted
+        if not (self.lease.valid and self.lease.seconds > 0):
+            return False
+        return self.lease.is_early or (self._status.is_ready and not readoption.has_unlisted)
 
     @property
     def _may_wait_after_pause(self) -> bool:
@@ -122,7 +142,10 @@ class ServiceLease:
             status.ring_seq, may_hold, decision.term, decision.unleased, decision.kept, status.is_ready,
             status.table.is_in_maintenance(status.nodeid), self._readoption.is_pending,
         )  # fmt: skip
-        self.lease.valid = may_hold and self._takeover.claim is not Claim.NOTHING
+        if Use.SERVICES in decision.renewable and self._has_unexpired_lease:
+            self.lease.renew_early()
+        else:
+            self.lease.valid = may_hold and self._takeover.claim is not Claim.NOTHING
         if inputs != self._inputs:
             self._inputs = inputs
             self._update_limit()
@@ -211,7 +234,7 @@ class ServiceLease:
             self._stop_services()
 
     def _log_lost_contact(self) -> None:
-        if self._logged_end != self._guard_lease_end:
+        if self._logged_end != self._guard_lease_end and self._context.sync_wait is None:
             self._logged_end = self._guard_lease_end
             text = "Lost contact with the other nodes; services keep running, because no node can take over"
             self._context.log(LOG_NOTICE, text)
@@ -220,15 +243,20 @@ class ServiceLease:
         self.pause_recovery.cancel()
         self._context.machine.programs.allow_pause(0.0)
         seconds = self._takeover.ledger.decision.lease
-        # A short lease can expire before the wait for a message counts as a stall.
-        stall = self._context.check_stall(at_once=True) if self._context.quorate else None
-        if stall is None:
-            text = f"No quorum for {seconds:.1f} s: lease expired, stopping all services on this node"
+        context = self._context
+        expiry = f"for {seconds:.1f} s: lease expired, stopping all services on this node"
+        if not context.ring_has_quorum:
+            text = f"No quorum {expiry}"
             reason = "lease expired without quorum"
-        else:
-            cause = describe_stalled_sync(self._context, stall)
-            text = f"No renewal for {seconds:.1f} s: lease expired, stopping all services on this node"
-            text += f"; {cause}"
+        # A short lease can expire before the wait for a message counts as a stall.
+        elif (stall := context.check_stall(at_once=True)) is not None:
+            text = f"No renewal {expiry}; {describe_stalled_sync(context, stall)}"
             reason = "lease expired during a stalled synchronisation"
+        elif (wait := context.sync_wait) is not None:
+            text = f"No renewal {expiry}; the members are waiting for {describe_sync_wait(context, wait)}"
+            reason = "lease expired during a synchronisation"
+        else:
+            text = f"No renewal {expiry}"
+            reason = "lease expired without a renewal"
         self._context.log(LOG_WARNING, text)
         self._on_expired(reason)

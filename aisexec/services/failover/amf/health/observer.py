@@ -36,7 +36,7 @@ from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
 from aisexec.services.notices.engine import Notices
-from aisexec.services.notices.stalled_sync import smaller_packets
+from aisexec.services.notices.stalled_sync import describe_sync_wait, smaller_packets
 from aisexec_ipc.state_keys import CATCHING_UP_KEY, DISK_KEY
 from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, act
 from aisexec_ipc.status.durable import CATCHING_UP, SECOND_DISK
@@ -127,6 +127,7 @@ class Observer:
         is_unfenced_pair = ledger.fences.is_two_node and not ledger.decision.requires_fence
         takes_over_by_time = is_unfenced_pair and ledger.decision.may_be_replaced(Use.SERVICES)
         stall = context.check_stall()
+        sync_wait = None if self.is_ring_lost else context.sync_wait
         return View(
             status.table,
             context.nodeid,
@@ -135,6 +136,8 @@ class Observer:
             is_single_node=len(nodes) == 1 and not context.options.learns_nodes,
             quorate=has_term or not ledger.has_provider,
             is_synchronised=is_synchronised,
+            sync_wait=describe_sync_wait(context, sync_wait) if sync_wait else "",
+            keeps_services=self._keeps_services,
             stall=stall,
             smaller_packets=smaller_packets(context) if stall else NO_ADVICE,
             participates=status.participates,
@@ -168,6 +171,10 @@ class Observer:
                 for nodeid in ledger.explain.unadmitted()
             },
         )
+
+    def _keeps_services(self, nodeid: int) -> bool:
+        is_unleased = Use.SERVICES in self._ledger.facts.memory.charters.unleased_for(nodeid)
+        return nodeid in self._ledger.renewing or (is_unleased and nodeid in self._context.members)
 
     def _here(self, group: int) -> Here:
         config = self._status.table.ties.units.get((group, self._context.nodeid))

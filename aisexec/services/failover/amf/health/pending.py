@@ -27,7 +27,7 @@ def pending_work(
 ) -> Iterator[str]:
     """Yield phrases that follow "waiting for". The members in `loading` are getting the cluster's files."""
     if not view.is_synchronised:
-        yield "the new membership"
+        yield view.sync_wait or "the new membership"
         return
     if loading:
         yield f"{view.named(loading)} to load the configuration"

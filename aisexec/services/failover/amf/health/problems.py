@@ -9,7 +9,7 @@ from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.messages import TroubleCause
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
-from aisexec_ipc.status.advice import NAMED_MAX, Act, Advice, Obstacle, act
+from aisexec_ipc.status.advice import NAMED_MAX, WAIT, Act, Advice, Obstacle, act
 from aisexec_ipc.status.health import LOCKS_WAIT, Problem
 
 
@@ -18,6 +18,8 @@ def problems(view: View, ledger: Ledger) -> Iterator[Problem]:
     explain = ledger.explain
     fences = ledger.fences
     decision = ledger.decision
+    if view.sync_wait and not view.stall:
+        yield _waits("synchronising", "Locks, writes and commands are", Obstacle(view.sync_wait, WAIT))
     if not ledger.has_provider or decision.is_deciding:
         return
     if decision.term is None:

@@ -28,6 +28,8 @@ from aisexec_ipc.status.health import Health, ServiceHealth
 def service_health(view: View, instance: Instance) -> ServiceHealth:
     """Return the health of a service."""
     service = ServiceFacts(view, instance)
+    if (kept := unknown.kept_during_sync(service)) is not None:
+        return _health_by_table(service, kept)
     verdict = unknown.out_of_sight(service)
     health = _health_by_table(service) if verdict is None else _health_by_own_guard(service, verdict)
     return with_progress(view, instance, health)
@@ -84,10 +86,10 @@ def _health_by_own_guard(service: ServiceFacts, verdict: Verdict) -> ServiceHeal
     )
 
 
-def _health_by_table(service: ServiceFacts) -> ServiceHealth:
+def _health_by_table(service: ServiceFacts, verdict: Verdict | None = None) -> ServiceHealth:
     # What would keep each spare unit from taking over, or an empty string, by the unit's number.
     problems = {unit.number: takeover_problem(service.view, unit) for unit in service.spares}
-    verdict = degraded.with_quorum_risk(service, _judge(service, problems))
+    verdict = verdict or degraded.with_quorum_risk(service, _judge(service, problems))
     since = verdict.since
     if since is None and verdict.state in (Health.HEALTHY, Health.DEGRADED):
         since = latest_time(service.assignments[unit.number].since for unit in service.active)

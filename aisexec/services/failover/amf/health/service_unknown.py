@@ -9,6 +9,7 @@ from aisexec.services.failover.amf.health import service_stopped as stopped
 from aisexec.services.failover.amf.health.nodes import SAME_DEFINITIONS
 from aisexec.services.failover.amf.health.replicas import switchover_by_hand
 from aisexec.services.failover.amf.health.service_facts import NOT_BY_HAND, ServiceFacts, list_units
+from aisexec.services.failover.amf.health.service_stopped import on_purpose
 from aisexec.services.failover.amf.health.targets import end_service_maintenance
 from aisexec.services.failover.amf.health.view import Verdict, View
 from aisexec.services.failover.amf.health.waits import advice_for, is_for_resource, waits_of
@@ -23,13 +24,33 @@ ADVISED_MAX: Final = 8
 """The most nodes in one service's advice. A page has many services, and must fit into one response."""
 
 
+def kept_during_sync(service: ServiceFacts) -> Verdict | None:
+    """Return a verdict if the synchronisation in progress leaves a service as the table shows it."""
+    view = service.view
+    is_stalled = view.stall is not None and view.stall.blocks_sync
+    if not ((view.sync_wait or is_stalled) and view.quorate and any(map(view.keeps_services, view.names))):
+        return None
+    if (stopped := on_purpose(service)) is not None:
+        return stopped
+    nodes = {unit.nodeid for unit in service.active}
+    has_stopped_here = view.nodeid in nodes and not view.runs_here(service.group.number)
+    if has_stopped_here or not (service.is_running and all(map(view.keeps_services, nodes))):
+        return None
+    if view.stall and is_stalled:
+        stalled = _stalled(service, view.stall, "Synchronisation is stalled", "no service can fail over")
+        return stalled._replace(state=Health.DEGRADED)
+    reason = f"It keeps running, but cannot fail over: waiting for {view.sync_wait}."
+    return Verdict(Health.DEGRADED, reason, WAIT, in_transition=True)
+
+
 def out_of_sight(service: ServiceFacts) -> Verdict | None:
     """Return a verdict if this node cannot trust its table. All other rules rely on the table."""
     view = service.view
     if view.stall and view.stall.blocks_sync:
-        return _stalled(service, view.stall, "Synchronisation is stalled", "no lease is renewed")
+        return _stalled(service, view.stall, "Synchronisation is stalled", "nothing starts")
     if not view.is_synchronised:
-        return Verdict(Health.UNKNOWN, "The membership is changing.", WAIT, in_transition=True)
+        awaited = f": waiting for {view.sync_wait}" if view.sync_wait else ""
+        return Verdict(Health.UNKNOWN, f"The membership is changing{awaited}.", WAIT, in_transition=True)
     if not view.participates:
         reason = "This node's amf.conf differs from the cluster's, so it does not know what runs."
         elsewhere = look("status", on=_advised_names(view, sorted(view.table.present)))

@@ -21,7 +21,9 @@ def stall_notices(view: View) -> Iterator[Notice]:
         " Until that ends, the store, locks and commands may wait, and no service can move."
     )
     if stall.blocks_sync:
-        reason += " The members cannot finish synchronising, so services stop when their lease expires."
+        is_harmless = any(map(view.keeps_services, stall.members))
+        effect = "but running services continue" if is_harmless else "so services stop when leases expire"
+        reason += f" The members cannot finish synchronising, {effect}."
     if stall.faulty:
         name = view.named([stall.faulty])
         direction = "to" if stall.faulty in stall.lacking else "from"

@@ -76,6 +76,10 @@ class View:
     quorate: bool
     is_synchronised: bool
     """False while a ring is being formed. The table might be stale during that time."""
+    sync_wait: str
+    """A phrase that follows "waiting for" while the members synchronise, and otherwise an empty string."""
+    keeps_services: Callable[[int], bool]
+    """Returns True if a member's services keep running during the synchronisation, however long it lasts."""
     stall: Stall | None
     smaller_packets: Advice
     """How to get past a path that drops long packets. It is empty unless delivery is stalled."""
