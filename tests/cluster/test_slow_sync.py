@@ -132,7 +132,7 @@ def test_loss_of_the_active_node_during_a_slow_join_ends_in_one_holder(new_clust
     successor = site.spare.popen([sys.executable, "-c", HOLDER])
     site.begin_slow_join()
     site.watch(HELD / 2)
-    site.cluster.network.partition([1, 3], [2])
+    site.cluster.partition([1, 3], [2])
     site.flag.unlink()
     assert successor.stdout.readline() == "held\n"
     assert site.has_lost_lock

@@ -221,6 +221,18 @@ def test_daemon_that_restarts_during_a_long_synchronisation_keeps_its_services()
     assert_is_unharmed(cluster, "alpha")
 
 
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_shutdown_during_a_long_synchronisation_is_announced(nodes):
+    cluster = started(FENCE, web_on("alpha", "beta"), nodes, quorum=QuorumOptions(two_node=nodes == 2))
+    hold(cluster, "alpha", "evt")
+    cluster.totem(1).form_new_ring(cluster.node("alpha").process.now())
+    cluster.node("alpha").carry_out()
+    cluster.pass_time(1)
+    cluster.node("beta").leave()
+    assert cluster.wait(lambda: not cluster.node("beta").up, SLOW + 1)
+    assert_is_unharmed(cluster, "alpha")
+
+
 def test_restarted_daemon_keeps_the_unlimited_lease_of_maintenance():
     cluster = started((), web_on("gamma", "alpha") + web_on("beta").replace("web", "db"))
     assert cluster.order(Operation.MAINTENANCE_ON, "gamma") == "OK"

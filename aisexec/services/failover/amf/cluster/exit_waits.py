@@ -21,6 +21,7 @@ from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.demotions import awaits_predecessor
 from aisexec.services.failover.amf.table.records import ACTIVE
+from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import LOG_NOTICE
 
 GAP_MAX: Final = 5.0
@@ -46,6 +47,7 @@ class ExitWaits:
         handover: Handover,
         quorum_wait: QuorumWait,
         node_reports: NodeReports,
+        ledger: Ledger,
     ) -> None:
         self._status = status
         self._local = local
@@ -53,6 +55,7 @@ class ExitWaits:
         self._handover = handover
         self._quorum_wait = quorum_wait
         self._node_reports = node_reports
+        self._ledger = ledger
         self._worked_at = -inf
         self._asked_at = inf
         self._successors: Successors | None = None
@@ -70,9 +73,10 @@ class ExitWaits:
             return True
         if status.awaits_ledger_since is not None:
             return self._context.now < status.awaits_ledger_since + SYNC_WAIT
-        # An earlier ring's announcement holds until this node is in a term again, so it is safe to leave now.
+        # An earlier ring's announcement holds until this node is in an open term, so it is safe to leave now.
         is_unannounced = status.lifecycle is not Lifecycle.LEFT
-        return is_unannounced and self._context.now < status.synchronised_until + SYNC_WAIT
+        is_recent = self._context.now < status.synchronised_until + SYNC_WAIT
+        return is_unannounced and (is_recent or self._ledger.is_sync_harmless)
 
     def awaits_successor(self) -> bool:
         """Return True while an exit that stops the services would leave one without a current replica."""

@@ -244,19 +244,17 @@ class ServiceLease:
         self._context.machine.programs.allow_pause(0.0)
         seconds = self._takeover.ledger.decision.lease
         context = self._context
-        expiry = f"for {seconds:.1f} s: lease expired, stopping all services on this node"
+        text = f"No renewal for {seconds:.1f} s: lease expired, stopping all services on this node"
+        reason = "lease expired without a renewal"
         if not context.ring_has_quorum:
-            text = f"No quorum {expiry}"
+            text = f"No quorum for {seconds:.1f} s: lease expired, stopping all services on this node"
             reason = "lease expired without quorum"
         # A short lease can expire before the wait for a message counts as a stall.
         elif (stall := context.check_stall(at_once=True)) is not None:
-            text = f"No renewal {expiry}; {describe_stalled_sync(context, stall)}"
+            text += f"; {describe_stalled_sync(context, stall)}"
             reason = "lease expired during a stalled synchronisation"
         elif (wait := context.sync_wait) is not None:
-            text = f"No renewal {expiry}; the members are waiting for {describe_sync_wait(context, wait)}"
+            text += f"; the members are waiting for {describe_sync_wait(context, wait)}"
             reason = "lease expired during a synchronisation"
-        else:
-            text = f"No renewal {expiry}"
-            reason = "lease expired without a renewal"
         self._context.log(LOG_WARNING, text)
         self._on_expired(reason)

@@ -102,7 +102,9 @@ class Supervisor:
             self._leftover_reports,
             on_readoption=self.update_mode,
         )
-        self.exit_waits = ExitWaits(status, local, self._handover, self.quorum_wait, self.node_reports)
+        self.exit_waits = ExitWaits(
+            status, local, self._handover, self.quorum_wait, self.node_reports, takeover.ledger
+        )
         self._unfencing = takeover.ledger.fences.unfencing
         self._unfencing.services = LocalServices(self._is_idle, self._stop_for_unfencing, self.recheck)
 
