@@ -34,7 +34,7 @@ sys.exit(main())
 
 SERVICE = """\
 service web {{
-    run = /bin/sh -c 'echo start $$ >>{events}; trap "echo stop $$ >>{events}; exit" TERM; sleep 600 & wait'
+    run = /bin/sh -c 'exec 9>>{events}; flock -n 9 || echo twice >&9; echo start >&9; exec sleep 600'
     nodes = node2 node3
 }}
 """
@@ -76,7 +76,7 @@ class Site:
 
     @property
     def events(self):
-        return [line.split()[0] for line in self._events.read_text().splitlines()]
+        return self._events.read_text().split()
 
     @property
     def has_lost_lock(self):
@@ -137,5 +137,5 @@ def test_loss_of_the_active_node_during_a_slow_join_ends_in_one_holder(new_clust
     assert successor.stdout.readline() == "held\n"
     assert site.has_lost_lock
     assert site.holder.stdout.readline() == "lost\n"
-    wait_until(lambda: len(site.events) == 3, TIMEOUT, site.spare.log.text)
-    assert site.events == ["start", "stop", "start"]
+    wait_until(lambda: len(site.events) > 1, TIMEOUT, site.spare.log.text)
+    assert site.events == ["start", "start"]
