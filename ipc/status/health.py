@@ -331,8 +331,11 @@ class ClusterHealth(_Record):
     def summary(self) -> str:
         """One line that names what needs attention, most urgent first, or else says "healthy"."""
         if not self.quorate:
-            absent = abbreviate([node.name for node in self.nodes if not node.is_member])
-            return "no quorum on this node" + (f"; state on {absent} unknown" if absent else "")
+            absent = [node for node in self.nodes if not node.is_member]
+            off = abbreviate([node.name for node in absent if node.state is NodeState.OFF])
+            unknown = abbreviate([node.name for node in absent if node.state is not NodeState.OFF])
+            details = (off and f"{off}: off", unknown and f"state on {unknown} unknown")
+            return "; ".join(filter(None, ("no quorum on this node", *details)))
         parts = [*self._named(Health.FAILED, Health.UNKNOWN, Health.DEGRADED), *self._other_problems()]
         return "; ".join(parts or ["healthy", *self._named(Health.STOPPED)])
 

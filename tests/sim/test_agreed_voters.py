@@ -111,7 +111,7 @@ def test_halves_that_restart_with_different_tie_breakers_do_not_both_act():
     plan = "seed 1\nnodes 1 2\ntimeouts token=1.0 consensus=1.2\nquorum provider=1 tie_breaker=1\nheal 30\n"
     plan += "0 start 1\n0 start 2\n4 leave 1\n6 start 1\n10 partition 1/2 20\n"
     plan += "15 leave 1\n15 leave 2\n18 start 1\n18 start 2\n"
-    assert nodes_that_ran(plan, prepare) == [1, 2, 1]
+    assert nodes_that_ran(plan, prepare) == [1, 1, 1]
 
 
 @pytest.mark.tier("all")

@@ -206,6 +206,7 @@ def test_status_before_during_and_after():
     assert cluster.exits("beta", within=SAVE_TIME)
     cluster.pass_time(5)
     after = cluster.health()
+    assert after.summary == "no quorum on this node; beta, gamma: off"
     assert [(node.state, node.reason) for node in after.nodes[1:]] == [
         (NodeState.OFF, "It has left cleanly.")
     ] * 2
