@@ -5,8 +5,10 @@ from __future__ import annotations
 import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
+from aisexec.config.types.stop_cause import StopCause
 from aisexec.icmap import text
 from aisexec.services.failover.alerts import deliveries
+from aisexec.services.failover.alerts.commands import hook_command
 from aisexec.services.failover.alerts.engine import Alerts
 from aisexec.services.failover.alerts.limits import TRANSITION_TIME
 from aisexec.services.failover.alerts.messages import SERVICE
@@ -274,3 +276,24 @@ def test_node_that_is_cut_off_runs_its_stop_hook():
     cluster.heal()
     cluster.pass_time(QUIET)
     assert hooks(cluster, "alpha") == ["/bin/active", "/bin/stopped", "/bin/standby"]
+
+
+@pytest.mark.parametrize("stopped", ["web", "db"])
+def test_service_stop_runs_the_stop_hook_on_each_node(stopped, monkeypatch):
+    causes = []
+
+    def note_cause(hook, service, state, cause, *rest):
+        causes.append(cause)
+        return hook_command(hook, service, state, cause, *rest)
+
+    monkeypatch.setattr("aisexec.services.failover.alerts.hooks.hook_command", note_cause)
+    cluster = started("service db {\n run = /bin/db\n}\n" + WEB_WITH % (HOOKS + "with = db\n"))
+    cluster.pass_time(QUIET)
+    before = {name: len(hooks(cluster, name)) for name in ("alpha", "beta")}
+    assert cluster.order(Operation.LOCK, stopped) == "OK"
+    cluster.pass_time(QUIET)
+    assert [hooks(cluster, name)[count:] for name, count in before.items()] == [["/bin/stopped"]] * 2
+    assert set(causes) == {None, StopCause.OPERATOR}
+    assert cluster.order(Operation.UNLOCK, stopped) == "OK"
+    cluster.pass_time(QUIET)
+    assert [hooks(cluster, name)[-1] for name in before] == ["/bin/active", "/bin/standby"]

@@ -17,6 +17,7 @@ from aisexec.services.failover.alerts.limits import HOOKS_QUEUED_MAX, HOOKS_RUNN
 from aisexec.services.failover.alerts.runner import Runner
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.health.service_stopped import is_stopped_on_purpose
 from aisexec.services.failover.amf.messages import FIT
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Phase
@@ -46,7 +47,21 @@ def local_state(unit: LocalUnit) -> LocalState | None:
         return LocalState.FAILED
     if next(table.own_obstacles(config), None) is not None:
         return LocalState.STOPPED
-    return LocalState.STANDBY if config.replica is None or STANDBY in confirmed else None
+    if config.replica is not None and STANDBY in confirmed:
+        return LocalState.STANDBY
+    if _is_stopped_on_all_nodes(unit):
+        return LocalState.STOPPED
+    return LocalState.STANDBY if config.replica is None else None
+
+
+def _is_stopped_on_all_nodes(unit: LocalUnit) -> bool:
+    """Return True if an operator has stopped the service, or one that it needs.
+
+    `service stop` locks the service's instances, which are no obstacle of any single unit.
+    """
+    table = unit.env.host.table
+    instances = [table.cluster.instances[number] for number in unit.group.instances]
+    return bool(instances) and all(is_stopped_on_purpose(table, instance) for instance in instances)
 
 
 def stop_cause(unit: LocalUnit, *, is_leaving: bool) -> StopCause:
@@ -56,7 +71,7 @@ def stop_cause(unit: LocalUnit, *, is_leaving: bool) -> StopCause:
     if unit.records.is_removed or not unit.group.enabled:
         return StopCause.OPERATOR
     is_locked = any(scope in unit.env.host.table.admin for scope in scopes(unit.config))
-    return StopCause.OPERATOR if is_locked else StopCause.FAULT
+    return StopCause.OPERATOR if is_locked or _is_stopped_on_all_nodes(unit) else StopCause.FAULT
 
 
 @dataclass(slots=True)
