@@ -30,6 +30,8 @@ REJOIN = 1.3
 AGENTS = {
     "board": "fence_ipmilan ip=board",
     "pdu": "fence_apc ip=pdu",
+    "left": "fence_apc ip=left supply=1",
+    "right": "fence_apc ip=right supply=2",
     "disk": "fence_scsi",
     "crash": "fence_kdump",
     "sbd": "fence_sbd devices=/dev/sdb msgwait=2",
@@ -111,6 +113,32 @@ def test_off_for_a_slow_device_is_taken_back_in_time(seconds, answer_time):
 @pytest.mark.parametrize("levels", ["board, pdu", "board + pdu", "disk + board", variant("crash, board")])
 def test_no_level_powers_a_node_off(levels):
     assert off_after_outage(17, devices(levels)) == ([], ["alpha"])
+
+
+@pytest.mark.parametrize("silent", [variant("left"), "right"])
+def test_level_is_silent_if_the_outlet_of_one_power_supply_is(silent):
+    cluster = pair(devices("left + right"))
+    cluster.partition([1], [2])
+    cluster.fence_devices.silent = {silent}
+    cluster.pass_time(17)
+    cluster.fence_devices.silent = set()
+    restore_network(cluster)
+    assert not cluster.wait(lambda: powered_off(cluster), LEASE + 2 * DELAY)
+
+
+@pytest.mark.parametrize("answer_time", [0.3, variant(2.0), variant(4.0)])
+def test_failover_with_two_outlets_gets_no_slower(monkeypatch, answer_time):
+    def failover_time():
+        cluster = pair(devices("left + right"), answer_time=answer_time)
+        cluster.pass_time(answer_time)
+        since = cluster.now
+        cluster.node("alpha").end("crash")
+        assert cluster.runs("web", "beta", within=60)
+        return cluster.now - since
+
+    with_wait = failover_time()
+    use_devices_at_once(monkeypatch)
+    assert with_wait <= failover_time()
 
 
 def test_planted_fault_without_the_wait_for_an_answer_powers_both_nodes_off(monkeypatch):

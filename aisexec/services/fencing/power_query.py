@@ -36,15 +36,20 @@ class PowerQuery:
             task.cancel()
 
     def _ask(self, level: Level) -> Steps:
+        is_off = True
+        # "On" does not end the query, because a fence needs every device, and the next one may be silent.
         for device in level:
             result = yield from act(device, "status")
             if not has_status(result, IS_OFF):
-                self.problem = self.problem or problem_of(device, result, IS_ON)
-                self._open -= 1
-                if not self._open:
-                    yield Notify(partial(self._on_answer, False))
-                return
-        yield Notify(self._on_off)
+                is_off = False
+                if problem := problem_of(device, result, IS_ON):
+                    self.problem = self.problem or problem
+                    break
+        self._open -= 1
+        if is_off:
+            yield Notify(self._on_off)
+        elif not self._open:
+            yield Notify(partial(self._on_answer, False))
 
     def _on_off(self) -> None:
         self.cancel()
