@@ -156,6 +156,44 @@ def test_node_that_keeps_failing_to_join_does_not_postpone_the_takeover():
     assert (cluster.running("web"), cluster.running("db")) == (["alpha"], ["beta"])
 
 
+def test_node_that_keeps_rebooting_does_not_postpone_the_takeover():
+    cluster = started((), web_on("gamma", "alpha") + web_on("beta").replace("web", "db"))
+    hold(cluster, "gamma", seconds=1000)
+    for _ in range(3):
+        cluster.node("gamma").power_off()
+        cluster.settle([1, 2])
+        cluster.pass_time(0.5)
+        cluster.node("gamma").start()
+        assert cluster.wait(lambda: ledger(cluster, "alpha").renewing, 2)
+    assert (cluster.running("web"), cluster.running("db")) == (["alpha"], ["beta"])
+
+
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_status_does_not_claim_that_a_rebooted_node_keeps_its_service(nodes):
+    services = web_on("beta", "alpha") + web_on("alpha").replace("web", "db")
+    cluster = started((), services, nodes, quorum=QuorumOptions(two_node=nodes == 2))
+    cluster.node("beta").power_off()
+    hold(cluster, "beta")
+    cluster.node("beta").start()
+    assert cluster.wait(lambda: cluster.node("alpha").executive.sync.running, 5)
+    cluster.pass_time(1)
+    assert [service.state for service in cluster.health().services] == [Health.UNKNOWN, Health.DEGRADED]
+
+
+def test_node_that_has_missed_a_term_does_not_trust_its_table():
+    cluster = started((), web_on("beta", "alpha") + web_on("beta").replace("web", "db"))
+    assert cluster.order(Operation.LOCK, "web") == "OK"
+    cluster.partition([1, 2], [3])
+    cluster.settle([1, 2])
+    cluster.pass_time(TAKEOVER)
+    assert cluster.order(Operation.UNLOCK, "web") == "OK"
+    assert cluster.runs("web", "beta")
+    hold(cluster, "beta")
+    cluster.heal()
+    assert cluster.wait(lambda: ledger(cluster, "gamma").renewing, 3)
+    assert cluster.health("gamma").services[0].state is Health.UNKNOWN
+
+
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("service", ROUNDS)
 @pytest.mark.parametrize("end", ["leave", "power_off"])
@@ -231,6 +269,18 @@ def test_shutdown_during_a_long_synchronisation_is_announced(nodes):
     cluster.node("beta").leave()
     assert cluster.wait(lambda: not cluster.node("beta").up, SLOW + 1)
     assert_is_unharmed(cluster, "alpha")
+
+
+@pytest.mark.parametrize("cause", ["previous release", "late hello"])
+def test_shutdown_does_not_wait_for_a_synchronisation_that_costs_another_node_its_lease(cause):
+    cluster = started((), web_on("alpha", "beta"))
+    stop(cluster, "gamma")
+    cluster.node("gamma").is_previous_release = cause == "previous release"
+    hold(cluster, *(("beta", "evt") if cause == "previous release" else ("gamma", "ledger")))
+    cluster.node("gamma").start()
+    assert cluster.wait(lambda: len(cluster.totem(2).members) == 3, 5)
+    cluster.node("beta").leave()
+    assert cluster.wait(lambda: not cluster.node("beta").up, 2.5)
 
 
 def test_restarted_daemon_keeps_the_unlimited_lease_of_maintenance():

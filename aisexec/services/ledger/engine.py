@@ -119,18 +119,35 @@ class Ledger(Service):
         ring = self.facts.ring
         return ring.renewing if ring.has_early_term else frozenset()
 
+    def keeps_services(self, nodeid: int) -> bool:
+        """Return True if a member keeps, during the synchronisation, the services of this node's last term.
+
+        A member that needs no lease but has been away may have rebooted. After a missed term, anything may
+        have moved.
+        """
+        facts = self.facts
+        if facts.lineage != self._open_lineage:
+            return False
+        if Use.SERVICES in facts.memory.charters.unleased_for(nodeid):
+            return nodeid in self._came_along
+        released = {wait.nodeid for wait in facts.memory.waits if Use.SERVICES in wait.released}
+        return nodeid in self.renewing - released
+
     @property
     def is_sync_harmless(self) -> bool:
-        """True while a synchronisation makes progress and costs this node no lease, so that an exit can wait.
+        """True while a synchronisation makes progress and costs no member a lease, so that an exit can wait.
 
-        A node that exits before the synchronisation has ended cannot announce that, and counts as lost.
+        A node that exits before the synchronisation has ended cannot announce that, and counts as lost. But
+        if it is the cause of the delay, only its exit saves the leases that are not being renewed.
         """
         context = self.context
         ring = self.facts.ring
-        if not (context.quorate and context.sync_wait and context.nodeid in ring.statuses):
+        # Only the hellos of this release show which members have a lease.
+        knows_leases = context.protocol_level >= LEVEL_1_13_0 and context.aisexec_members <= self.members
+        if not (context.quorate and context.sync_wait and knows_leases):
             return False
-        keeps_lease = ring.has_early_term or context.nodeid not in ring.renewing
-        return keeps_lease and context.check_stall(at_once=True) is None
+        keeps_leases = ring.has_early_term or not ring.renewing
+        return keeps_leases and context.check_stall(at_once=True) is None
 
     @property
     def members(self) -> Set[int]:

@@ -66,8 +66,15 @@ class ServiceLease:
         self._inputs: object = None
         """The inputs of `_update_limit` at its last run, so that it runs again only when they change."""
         self.pause_recovery = PauseRecovery(self._context, takeover.ledger, self.lease, self._stop_services)
-        # A restarted daemon may join before the guard has reported what it has kept running.
-        takeover.ledger.add_lease(lambda: self._has_unexpired_lease or not status.is_guard_ready)
+        takeover.ledger.add_lease(lambda: self._has_unexpired_lease or self._may_inherit_lease)
+
+    @property
+    def _may_inherit_lease(self) -> bool:
+        """True until the guard of an earlier daemon has reported what it has kept running.
+
+        A new guard has no lease. If its node asked for a renewal, each join would postpone a takeover.
+        """
+        return self._context.machine.has_earlier_guard and not self._status.is_guard_ready
 
     @property
     def _has_work(self) -> bool:

@@ -137,7 +137,7 @@ class Observer:
             quorate=has_term or not ledger.has_provider,
             is_synchronised=is_synchronised,
             sync_wait=describe_sync_wait(context, sync_wait) if sync_wait else "",
-            keeps_services=self._keeps_services,
+            keeps_services=ledger.keeps_services,
             stall=stall,
             smaller_packets=smaller_packets(context) if stall else NO_ADVICE,
             participates=status.participates,
@@ -171,10 +171,6 @@ class Observer:
                 for nodeid in ledger.explain.unadmitted()
             },
         )
-
-    def _keeps_services(self, nodeid: int) -> bool:
-        is_unleased = Use.SERVICES in self._ledger.facts.memory.charters.unleased_for(nodeid)
-        return nodeid in self._ledger.renewing or (is_unleased and nodeid in self._context.members)
 
     def _here(self, group: int) -> Here:
         config = self._status.table.ties.units.get((group, self._context.nodeid))
