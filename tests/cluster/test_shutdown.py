@@ -1,6 +1,7 @@
-"""A real daemon that is told to exit during a start waits for it, and keeps systemd informed."""
+"""A real daemon that is told to exit waits for a start, or for the stops that need its vote."""
 
 import os
+import shlex
 import signal
 import socket
 import sys
@@ -13,8 +14,6 @@ from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
 from tests.harness.ocf import installed_agent
 from tests.harness.wait import wait_until
-
-pytestmark = [pytest.mark.tier("all"), pytest.mark.executed]
 
 TIMEOUT = 60.0
 REPORTS = 10
@@ -41,7 +40,16 @@ stop) rm -f $node.running; echo stopped $node >>events ;;
 esac
 """
 
+SAVER = """#!/bin/sh
+cd PLACE
+trap 'until [ -e finish ]; do sleep 0.2; done; touch saved; exit 0' TERM
+touch runs
+while :; do sleep 0.2; done
+"""
 
+
+@pytest.mark.tier("all")
+@pytest.mark.executed
 @pytest.mark.parametrize(("first_job", "last_job"), [("stop",) * 2, ("restart",) * 2, ("restart", "stop")])
 def test_daemon_waits_for_a_start(tmp_path, monkeypatch, first_job, last_job):
     need("aa")
@@ -85,3 +93,30 @@ def test_daemon_waits_for_a_start(tmp_path, monkeypatch, first_job, last_job):
             expected += ["stopped node1", "starting node2", "started node2"]
         assert events.read_text().splitlines() == expected
         assert not fence.off
+
+
+@pytest.mark.tier("ci")
+def test_node_keeps_its_vote_until_the_services_have_stopped(tmp_path):
+    need("aaa")
+    program = tmp_path / "db"
+    program.write_text(SAVER.replace("PLACE", shlex.quote(str(tmp_path))))
+    program.chmod(0o755)
+    conf = f"service db {{\n run = {shlex.quote(str(program))}\n}}\n"
+    with Cluster("aaa", tmp_path, Settings(totem={"token": 3000})) as cluster:
+        for node in cluster.nodes.values():
+            (node.directory / "amf.conf").write_text(conf)
+        cluster.start()
+        wait_until((tmp_path / "runs").exists, TIMEOUT, "the service runs")
+        cluster[3].signal(signal.SIGTERM)
+        assert cluster[3].wait() == 0
+        cluster[2].signal(signal.SIGTERM)
+
+        def names_the_stop():
+            aisctl = cluster[2].popen([sys.executable, "-m", "aisexec_tools.aisctl", "status"])
+            status, _ = aisctl.communicate(timeout=TIMEOUT)
+            return "It waits for the stop of db on node1." in " ".join(status.split())
+
+        wait_until(names_the_stop, TIMEOUT, "node 2 waits for the stop", poll=0.5)
+        (tmp_path / "finish").touch()
+        assert cluster[2].wait() == 0
+        assert (tmp_path / "saved").exists()
