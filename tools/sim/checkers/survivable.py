@@ -5,6 +5,7 @@
 * A daemon restarts or crashes, and is back well within its lease. Only its own clients lose their locks.
 * A node without services shuts down, loses its power or is cut off, for any time. It may be fenced.
 * At any time, the configuration is reloaded, a wall clock is stepped, or a data service synchronises slowly.
+  A fence waits for the synchronisation, so that can make the active node lose the fence race of a pair.
 
 The first three kinds count only one at a time, with a pause between them. The figures are those of the
 manual, and do not come from the daemon's code.
@@ -121,7 +122,8 @@ def _disturbance(history: History, steps: Sequence[_Step]) -> Disturbance | None
             is_harmless = is_switch_of_pair and not can_fence and _spread(steps, back_at) <= OUTAGE_MAX
             if round(back_at - at, 6) <= outage_max or is_harmless:
                 return Disturbance(at, back_at, text)
-            if nodes != {nodeid} or end < back_at:
+            is_race = history.votes.two_node and can_fence
+            if nodes != {nodeid} or end < back_at or (is_race and _has_slow_sync(history, at, back_at)):
                 return None
     return Disturbance(at, end, text, nodeid, ("lost", "off")) if _is_idle(history, nodeid, at) else None
 
@@ -147,6 +149,11 @@ def _spread(steps: Sequence[_Step], back_at: float) -> float:
     """Return the seconds from the return of the first cable to that of the last."""
     returns = (at for at, verb, arguments in steps if verb == "cable" and "in" in arguments)
     return back_at - next(returns, -inf)
+
+
+def _has_slow_sync(history: History, begin: float, end: float) -> bool:
+    holds = ((at, float(arguments[2])) for at, verb, arguments in history.steps if verb == "slow-sync")
+    return any(at < end and begin < at + seconds for at, seconds in holds)
 
 
 def _next_start(history: History, nodeid: int, at: float) -> float:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from aisexec.net.knet.view import KnetLinks
 from aisexec.services.failover.amf.runner.node_probes import Probe
+from aisexec.services.fencing import silent_devices
 from aisexec.services.ledger import terms
 from aisexec_tools.sim.checkers.needless_stops import PROPERTY
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
@@ -29,3 +30,8 @@ def _no_early_term() -> Patches:
 @MUTATIONS.add("slow-pings", "an unreachable node is pinged at the usual rate", PROPERTY)
 def _slow_pings() -> Patches:
     return [(KnetLinks, "retry_unreachable", lambda self, interval: None)]
+
+
+@MUTATIONS.add("off-to-silent-device", "a pair sends `off` to a fence device that does not answer", PROPERTY)
+def _off_to_silent_device() -> Patches:
+    return [(silent_devices, "USABLE", tuple(silent_devices.State))]

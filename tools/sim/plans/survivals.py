@@ -78,10 +78,15 @@ class _Story:
             self.step("slow-sync", self.draw.choice(self.nodes), service, seconds)
             self.synchronised_at = self.at + seconds
 
-    def _pull_cables(self, seconds: dict[int, float]) -> None:
+    def _exit_time(self) -> float:
+        """Return for how long a clean exit may have to wait for a synchronisation."""
+        return max(0.0, self.synchronised_at - self.at)
+
+    def _pull_cables(self, seconds: dict[int, float], *, is_race: bool = False) -> None:
         """Pull the cables of some nodes at once, each for its own time."""
         self.at = began = max(self.at, self.link_calm_at)
-        self._maybe_slow_sync()
+        if not is_race:
+            self._maybe_slow_sync()
         for node in seconds:
             self.step("cable", node, "out")
         for node in sorted(seconds, key=seconds.__getitem__):
@@ -112,7 +117,7 @@ class _Story:
         self.step("pause", self._node(), seconds, then=seconds)
 
     def restart(self) -> None:
-        exit_time = max(0.0, self.synchronised_at - self.at)  # the daemon may wait for a synchronisation
+        exit_time = self._exit_time()
         self._maybe_slow_sync()
         node, seconds = self._node(), self._seconds(survivable.RESTART_MAX)
         self.step("restart", node, seconds, then=exit_time + seconds + RETURN_TIME)
@@ -126,15 +131,19 @@ class _Story:
 
     def reboot(self) -> None:
         """Let the idle node shut down or fail, and return."""
+        exit_time = self._exit_time()
         self._maybe_slow_sync()
         verb = self.draw.choice(("leave", "leave", "unplug", "crash"))
-        self.step(verb, self.idle, then=self.draw.choice(LONG_ABSENCES))
+        self.step(verb, self.idle, then=max(exit_time, self.draw.choice(LONG_ABSENCES)))
         self._maybe_slow_sync()
         self._start(self.idle)
 
     def isolation(self) -> None:
         """Cut the idle node off for so long that it is fenced."""
-        self._pull_cables({self.idle: self.draw.choice(LONG_ABSENCES[1:])})
+        is_race = len(self.nodes) == 2 and bool(self.setup.fence) and not self.setup.shared
+        if is_race:
+            self.at = max(self.at, self.synchronised_at + MARGIN)
+        self._pull_cables({self.idle: self.draw.choice(LONG_ABSENCES[1:])}, is_race=is_race)
         self._start(self.idle)
 
     def reload(self) -> None:
