@@ -28,6 +28,7 @@ from aisexec_tools.sim.plans.silences import (
     with_early_consensus,
 )
 from aisexec_tools.sim.plans.slow_fences import with_drawn_fence
+from aisexec_tools.sim.plans.slow_syncs import profile_to_slow_down, with_slow_syncs
 from aisexec_tools.sim.plans.snapshots import with_snapshot
 from aisexec_tools.sim.plans.staged_heals import draw_staged_heal
 from aisexec_tools.sim.plans.step import Step, Times
@@ -56,6 +57,7 @@ PROFILES = {
     "jobs": "all faults and power cuts, while workers compete for the jobs of work queues",
     "reunions": "partitions of five nodes heal in stages while clients on all nodes use the same queues",
     "snapshots": "as amf, and all or some machines are paused for about a lease or longer",
+    "syncs": "as world, amf or lck, and the data services synchronise slowly after some faults",
     "world": "mixed voters and unequal timeouts; long outages, maintenance and admin commands",
     "silences": "early consensus, under single failures or with the faults of other profiles",
     "leases": "single nodes are cut off or paused, and are back within a separate lease",
@@ -160,6 +162,8 @@ class PlanContext:
 
 def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") -> Plan:
     """Generate the plan of a seed. Without `nodes`, the seed chooses 1 to 8 nodes."""
+    if profile == "syncs":
+        return with_slow_syncs(make_plan(seed, nodes=nodes, profile=profile_to_slow_down(seed)))
     return with_drawn_fence(_draw_with_variations(seed, nodes, profile), profile)
 
 
