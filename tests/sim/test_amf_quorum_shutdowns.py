@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from itertools import permutations
+from itertools import pairwise, permutations
 
 import pytest
 
@@ -10,7 +10,8 @@ from aisexec.config.types.quorum import QuorumOptions
 from aisexec.services.base.messages import OLDEST_LEVEL
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.failover.amf.admin.what_if import STOPS_FIRST
-from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
+from aisexec.services.failover.amf.cluster import quorum_wait
+from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX, SLOW_ACTION_TIME
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health, NodeState
 from aisexec_tools.sim.checkers import last_vote
@@ -28,6 +29,21 @@ SAVE_TIME = 12.0
 THREE = NAMES[:3]
 DB = service("db", "unit = db.service")
 SHOP = service("shop", "unit = shop.service", "nodes = gamma", "after = db")
+SLOW_CALLBACKS = """
+safAmfCluster = demo {
+    safApp = server {
+        safSg = server {
+            saAmfCompInstantiateCmd = /opt/server
+            safSu = x {
+                saAmfSUHostedByNode = alpha
+                safComp = program {
+                    saAmfCompDefaultCallbackTimeOut = 120s
+                }
+            }
+        }
+    }
+}
+"""
 NO_QUORUM = "nobody: there is no quorum"
 
 fencing = pytest.mark.parametrize("keys", [{}, FENCE], ids=["unfenced", "fenced"])
@@ -156,6 +172,41 @@ def test_amf_aware_programs_are_terminated():
         cluster.node(name).leave()
     assert cluster.wait(lambda: not (cluster.node("beta").up or cluster.node("gamma").up), 3)
     assert not cluster.running("shop")
+    last_vote.check(cluster.history)
+
+
+def test_wait_lasts_while_a_callback_is_within_its_timeout():
+    cluster = Failover(SLOW_CALLBACKS).start()
+    assert cluster.runs("server", "alpha")
+    component = cluster.component("safComp=program,safSu=x,safSg=server,safApp=server", "alpha")
+    cluster.pass_time(2)
+    component.hangs = True
+    for name in ("gamma", "beta"):
+        cluster.node(name).programs_end_timeout = None
+        cluster.node(name).leave()
+    assert not cluster.wait(lambda: not cluster.running("server"), HANDOVER_WAIT_MAX + 15)
+    component.hangs = False
+    component.finish_answer()
+    assert cluster.wait(lambda: not (cluster.node("beta").up or cluster.node("gamma").up), 15)
+    last_vote.check(cluster.history)
+
+
+def test_wait_lasts_through_stops_that_are_too_short_to_be_reported(monkeypatch):
+    monkeypatch.setattr(quorum_wait, "HANDOVER_WAIT_MAX", 3.0)
+    names = [f"link{number}" for number in range(10)]
+    pairs = pairwise(["db", *names])
+    chain = (service(name, f"unit = {name}.service", f"after = {ahead}") for ahead, name in pairs)
+    cluster = Failover(DB + "".join(chain))
+    managers = [node.guard.kernel.systemd for node in cluster.nodes.values()]
+    units = [systemd.unit(f"{name}.service") for systemd in managers for name in names]
+    for unit in units:
+        unit.stop_time = SLOW_ACTION_TIME * 0.7
+    assert cluster.start().wait(lambda: sum(unit.state == "active" for unit in units) == len(names), 30)
+    cluster.pass_time(2)
+    for name in ("gamma", "beta"):
+        cluster.node(name).leave()
+    assert cluster.wait(lambda: not (cluster.node("beta").up or cluster.node("gamma").up), 15)
+    assert all(unit.state == "inactive" for unit in units)
     last_vote.check(cluster.history)
 
 

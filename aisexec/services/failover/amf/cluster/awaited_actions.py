@@ -82,6 +82,12 @@ def nodes_with_services(table: Table, failing: Container[int]) -> Iterator[int]:
     yield from _nodes_with_leftovers(table, failing)
 
 
+def callback_time(table: Table) -> float:
+    """Return the most seconds that the callbacks of one such stop may take. No member reports them."""
+    each = ([step.times for step in unit.components if step.aware] for unit in _remaining_units(table))
+    return max((sum(one.set_role + one.remove_role + one.end for one in times) for times in each), default=0)
+
+
 def last_actions(table: Table, history: History, failing: Container[int]) -> Iterator[tuple[int, Running]]:
     """Yield the slow actions on which those stops depend, each after its node.
 

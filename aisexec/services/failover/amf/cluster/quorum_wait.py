@@ -14,7 +14,11 @@ from aisexec.services.base.messages import LEVEL_1_13_0
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.quorum import Forecast, Quorum
-from aisexec.services.failover.amf.cluster.awaited_actions import last_actions, nodes_with_services
+from aisexec.services.failover.amf.cluster.awaited_actions import (
+    callback_time,
+    last_actions,
+    nodes_with_services,
+)
 from aisexec.services.failover.amf.cluster.handover import PROGRESS_INTERVAL
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
@@ -59,6 +63,8 @@ class QuorumWait:
         The first announcement in a new ring counts on these, because `Go` may precede a corrected one.
         """
         self._progressed_at = 0.0
+        self._remaining = 0
+        """The number of stops that were outstanding at the latest test for progress."""
         self._is_overdue = False
         self._was_waiting = False
         self.takes_quorum = False
@@ -138,15 +144,19 @@ class QuorumWait:
         # Each action has its own timeout, but a node that receives nothing does not learn of its end.
         is_stalled = context.check_stall() is not None
         if status.synchronised:
-            actions = last_actions(status.table, self._history, self._ledger.fences.failed_stops.members)
-            is_progressing = any(actions)
+            # The members report only slow actions, so a series of quick stops shows only in their number.
+            failing = self._ledger.fences.failed_stops.members
+            before, self._remaining = self._remaining, len(list(nodes_with_services(status.table, failing)))
+            actions = last_actions(status.table, self._history, failing)
+            is_progressing = self._remaining < before or any(actions)
         else:
             is_progressing = context.now < status.synchronised_until + SYNC_WAIT_MAX
         if not self.takes_quorum or (is_progressing and not is_stalled):
             self._progressed_at = context.now
-        if self.is_waiting and context.now >= self._progressed_at + HANDOVER_WAIT_MAX:
+        limit = HANDOVER_WAIT_MAX + callback_time(status.table)
+        if self.is_waiting and context.now >= self._progressed_at + limit:
             self._is_overdue = True
-            text = f"Shutdown continues, because no service has made progress for {HANDOVER_WAIT_MAX:.0f} s"
+            text = f"Shutdown continues, because no service has made progress for {limit:.0f} s"
             context.log(LOG_WARNING, text)
         if self.is_waiting and not self._was_waiting:
             text = "Shutdown waits for all services to stop, because the other nodes will have no quorum"
