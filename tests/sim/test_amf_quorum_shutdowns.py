@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import pairwise, permutations
 
 import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
+from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.base.messages import OLDEST_LEVEL
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.failover.amf.admin.what_if import STOPS_FIRST
@@ -141,6 +143,65 @@ def test_idle_nodes_wait_for_a_planned_stop(needs, together):
     assert cluster.db.state == "inactive"
     cluster.assert_no_harm()
     assert not cluster.starts()
+
+
+def with_voter(**options):
+    """Return two servers with a third node, gamma, that has no amf.conf."""
+    cluster = Servers(service("db", "unit = db.service", "nodes = alpha beta"), keys=FENCE, **options)
+    cluster.shut_down("gamma")
+    voter = cluster.node("gamma")
+    voter.options = replace(voter.options, amf=ExecutiveOptions().amf)
+    voter.start()
+    assert cluster.wait(lambda: cluster.engine().table.mismatched, 5)
+    cluster.pass_time(2)
+    return cluster
+
+
+@pytest.mark.parametrize("gap", [0.0, 3.0])
+@pytest.mark.parametrize("order", list(permutations(THREE)), ids="-".join)
+@pytest.mark.tier("all", after=2)
+def test_all_nodes_shut_down_with_a_voter_without_amf_conf(order, gap):
+    cluster = with_voter()
+    for name in order:
+        cluster.node(name).leave()
+        cluster.pass_time(gap)
+    assert cluster.exits(*THREE, within=SAVE_TIME + 2)
+    cluster.assert_no_harm()
+    assert not cluster.starts()
+
+
+@pytest.mark.parametrize("needs", [SAVE_TIME, variant(150.0)])
+def test_voter_without_amf_conf_waits_for_a_planned_stop(needs):
+    cluster = with_voter(needs=needs)
+    cluster.begin_wait("beta", waiting="gamma")
+    assert cluster.health("gamma").quorate
+    assert "no quorum after the shutdown of" in cluster.health().services[0].reason
+    assert not cluster.exits("gamma", within=needs - 4)
+    assert cluster.exits("gamma", within=2)
+    cluster.assert_no_harm()
+    cluster.node("beta").start()
+    assert cluster.wait(cluster.active, 20)
+
+
+def test_voter_without_amf_conf_stops_nothing_otherwise():
+    cluster = with_voter()
+    cluster.shut_down("gamma")
+    cluster.node("gamma").start()
+    cluster.pass_time(3)
+    assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
+    cluster.pass_time(2)
+    cluster.shut_down("beta")
+    cluster.shut_down("gamma")
+    assert_undisturbed(cluster)
+
+
+def test_node_that_returns_ends_the_wait_of_a_voter_without_amf_conf():
+    cluster = with_voter()
+    cluster.begin_wait("beta", waiting="gamma")
+    cluster.node("beta").start()
+    assert cluster.exits("gamma", within=3)
+    assert cluster.wait(cluster.active, SAVE_TIME)
+    cluster.assert_no_harm()
 
 
 def test_services_stop_in_order_across_the_leaving_and_staying_nodes():

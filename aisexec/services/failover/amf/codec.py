@@ -66,6 +66,7 @@ from aisexec.services.failover.amf.messages import (
     RenewLease,
     RestoreAttribute,
     RunningUnit,
+    ServicesStopped,
     SetAttribute,
     Shortfall,
     ShutdownAnnounced,
@@ -98,6 +99,7 @@ class Kind(IntEnum):
     KEEP = 48
     STOPPING = 49
     SHUTDOWN = 50
+    SERVICES_STOPPED = 51
     DISKS_FREE = 56
     OLD_GUARD = 57
     FAILURES = 58
@@ -150,6 +152,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], Slots]]] = {
     MismatchIdle: lambda m: Slots(Function.CONTINUE, m.ring, Kind.MISMATCH_IDLE),
     NodeStopping: lambda m: Slots(Function.CONTINUE, m.ring, Kind.STOPPING),
     ShutdownAnnounced: lambda m: Slots(Function.CONTINUE, m.ring, Kind.SHUTDOWN, m.takes_quorum),
+    ServicesStopped: lambda m: Slots(Function.CONTINUE, m.ring, Kind.SERVICES_STOPPED),
     DiskClaims: lambda m: Slots(
         Function.CONTINUE, m.ring, Kind.DISK_CLAIMS, payload=b"".join(starmap(_DISK_CLAIM.pack, m.claims))
     ),
@@ -487,6 +490,7 @@ _KIND_DECODERS: Final[Mapping[int, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Kind.KEEP: lambda op, payload: Keep(op.number, _unpack_numbers(payload)),
     Kind.STOPPING: lambda op, _: NodeStopping(op.number),
     Kind.SHUTDOWN: lambda op, _: ShutdownAnnounced(op.number, bool(op.unit)),
+    Kind.SERVICES_STOPPED: lambda op, _: ServicesStopped(op.number),
     Kind.DISKS_FREE: lambda op, payload: DisksFree(op.number, op.unit, _unpack_numbers(payload)),
     Kind.OLD_GUARD: lambda op, payload: OldGuardMounts(op.number, _unpack_numbers(payload)),
     Kind.FAILURES: lambda op, payload: FailuresCounted(op.unit, op.number, unpack_text(payload)),

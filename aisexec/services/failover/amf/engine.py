@@ -57,6 +57,7 @@ from aisexec.services.failover.amf.messages import (
     MismatchIdle,
     NodeLeaving,
     ReloadPosition,
+    ShutdownAnnounced,
     SnapshotEntry,
 )
 from aisexec.services.failover.amf.reports import Reports
@@ -411,17 +412,21 @@ class Amf(Service):
                 # This node is mismatched, but a participating member now has the same amf.conf. Force a new
                 # ring, in which the members compare their digests again and the mismatch may end.
                 self.sync.request_comparison()
+            if function is Function.CONTINUE:
+                self._supervisor.quorum_wait.on_message_without_table(sender, codec.decode(function, data))
         elif sender_participates:
             # A reload has overtaken the message, or this node has yet to make the sender's reload.
             message = codec.decode(function, data)
             if isinstance(message, ReloadPosition):
                 self.sync.on_reload_position(sender, message)
         else:
-            self._on_mismatched_sender(sender, codec.decode(function, data))
+            self._on_mismatched_sender(sender, codec.decode(function, data), time)
         self.settle()
 
-    def _on_mismatched_sender(self, sender: int, message: AmfMessage) -> None:
-        if isinstance(message, MismatchIdle) and self._supervisor.mismatch.on_idle(sender, message):
+    def _on_mismatched_sender(self, sender: int, message: AmfMessage, time: int) -> None:
+        if isinstance(message, ShutdownAnnounced):  # it names no unit, so it means the same with any amf.conf
+            self._on_own_file_message(sender, message, time)
+        elif isinstance(message, MismatchIdle) and self._supervisor.mismatch.on_idle(sender, message):
             # The sender's own hello is dropped. That it runs nothing is as good as a sure one.
             self._handshake.on_hello(sender, Hello(message.ring & LOW_32_BITS))
 

@@ -113,6 +113,12 @@ class ShutdownAnnounced(NamedTuple):
     """True if the members that stay lack quorum. All services then stop while the sender still votes."""
 
 
+class ServicesStopped(NamedTuple):
+    """The coordinator tells the mismatched members, which have no table, that no stop needs their votes."""
+
+    ring: int
+
+
 class NodeStopping(NamedTuple):
     """The sender is shutting down, so its services are to move."""
 
@@ -659,7 +665,7 @@ AmfMessage = (
     | TableChecksum | LeftoverReport | WaitReport | MountSources
     | ReplicaReport | StrayReport | ReloadPosition
     | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | DiskClaims | OldGuardMounts
-    | ShutdownAnnounced
+    | ShutdownAnnounced | ServicesStopped
 )  # fmt: skip
 
 Send = Callable[[AmfMessage], None]

@@ -61,7 +61,7 @@ class Handshake:
             members = {*members, *(status.awaited & (table.present | table.mismatched))}
             # A member that is shutting down repeats `ShutdownAnnounced` and `NodeStopping` before its hello.
             # An earlier `Go` could move services back to it, or start them just before quorum is lost.
-            members = {*members, *(table.present & {*table.stopping, *table.shutdowns})}
+            members = {*members, *((table.present | table.mismatched) & {*table.stopping, *table.shutdowns})}
             if not table.may_assign:
                 members = {*members, *(table.present & ledger.members), *table.mismatched}
         # A member without a quorum provider runs services regardless of other partitions, so waiting for its

@@ -3,6 +3,8 @@
 Without quorum, the leases would expire and the guards would kill the services. The node therefore announces
 that its shutdown takes quorum away, which makes the scheduler stop all services. It waits only for those
 stops, and never for another daemon, so any number of nodes can wait at once.
+
+A mismatched member, such as a voter without amf.conf, has no table. The coordinator tells it when to go.
 """
 
 from __future__ import annotations
@@ -22,8 +24,9 @@ from aisexec.services.failover.amf.cluster.awaited_actions import (
 from aisexec.services.failover.amf.cluster.handover import PROGRESS_INTERVAL
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
-from aisexec.services.failover.amf.messages import ShutdownAnnounced
+from aisexec.services.failover.amf.messages import AmfMessage, ServicesStopped, ShutdownAnnounced
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.table.updates import announce_shutdown
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
@@ -35,7 +38,8 @@ SYNC_WAIT_MAX: Final = 300.0
 def are_shutdowns_announced(context: Context, status: NodeStatus) -> bool:
     """Return True if all members would obey an announcement, and the votes that they need are predictable."""
     table = status.table
-    if not (table.cluster.units and context.options.votequorum and status.all_report and status.participates):
+    may_have_services = bool(table.cluster.units) or not status.participates
+    if not (may_have_services and context.options.votequorum and status.all_report):
         return False
     # With `allow_downscale`, a shutdown itself lowers the number of votes that the others need.
     return table.protocol_level >= LEVEL_1_13_0 and not context.options.quorum.allow_downscale
@@ -65,6 +69,8 @@ class QuorumWait:
         self._progressed_at = 0.0
         self._remaining = 0
         """The number of stops that were outstanding at the latest test for progress."""
+        self._stopped_in_ring: int | None = None
+        """The ring of the latest `ServicesStopped`."""
         self._is_overdue = False
         self._was_waiting = False
         self.takes_quorum = False
@@ -82,6 +88,21 @@ class QuorumWait:
         if self._timer is not None:
             self._decide()
             self._reports.state(ShutdownAnnounced, self._announcement)
+        if self._status.table.mismatched:
+            self._reports.state(ServicesStopped, self._stop_report)
+
+    def on_message_without_table(self, sender: int, message: AmfMessage) -> None:
+        """Follow the shutdowns and the stops while this node is mismatched."""
+        status = self._status
+        if isinstance(message, ShutdownAnnounced) and message.ring == status.ring_seq:
+            announce_shutdown(status.table, sender, takes_quorum=message.takes_quorum)
+        elif isinstance(message, ServicesStopped):
+            self._stopped_in_ring = message.ring
+
+    def _stop_report(self) -> ServicesStopped | None:
+        status = self._status
+        is_awaited = status.is_coordinator and any(map(status.table.shutdowns.get, status.table.mismatched))
+        return ServicesStopped(status.ring_seq) if is_awaited and not self._has_services else None
 
     def on_joined(self, nodes: Iterable[int]) -> None:
         """Count on the nodes that join. One that is still shutting down repeats its announcement."""
@@ -134,7 +155,11 @@ class QuorumWait:
         # Until the announcement is delivered, the scheduler may start a service.
         if status.synchronised and not table.shutdowns.get(status.nodeid):
             return True
-        return any(nodes_with_services(table, self._ledger.fences.failed_stops.members))
+        return self._has_services if status.participates else self._stopped_in_ring != status.ring_seq
+
+    @property
+    def _has_services(self) -> bool:
+        return any(nodes_with_services(self._status.table, self._ledger.fences.failed_stops.members))
 
     def _on_timer(self) -> None:
         context = self._context
@@ -143,7 +168,9 @@ class QuorumWait:
         self.update()
         # Each action has its own timeout, but a node that receives nothing does not learn of its end.
         is_stalled = context.check_stall() is not None
-        if status.synchronised:
+        if status.synchronised and not status.participates:
+            is_progressing = any(self._history.running.values())
+        elif status.synchronised:
             # The members report only slow actions, so a series of quick stops shows only in their number.
             failing = self._ledger.fences.failed_stops.members
             before, self._remaining = self._remaining, len(list(nodes_with_services(status.table, failing)))

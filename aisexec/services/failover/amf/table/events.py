@@ -114,7 +114,7 @@ def _on_ring_message(table: Table, ring: Ring, sender: int, message: _RingMessag
             updates.adopt_running(table, sender, message.units, time, retains=not ring.all_report)
         case NodeStopping():
             updates.set_node_stopping(table, sender)
-        case ShutdownAnnounced() if sender in table.present:
+        case ShutdownAnnounced() if sender in table.present | table.mismatched:
             updates.announce_shutdown(table, sender, takes_quorum=message.takes_quorum)
         case ReleaseNode() if message.nodeid not in table.present:
             updates.release_node(table, message.nodeid, time, "node lost")

@@ -55,6 +55,7 @@ from aisexec.services.failover.amf.messages import (
     ReplicaReport,
     RestoreAttribute,
     RunningUnit,
+    ServicesStopped,
     SetAttribute,
     Shortfall,
     ShutdownAnnounced,
@@ -199,7 +200,7 @@ def test_message_round_trips_through_the_released_encoding(message, text):
 
 NEW_MESSAGES = [
     Keep(8, (0, 3)), NodeStopping(8), DisksFree(2**62, 3, (0, 3)), OldGuardMounts(8, (1,)),
-    ShutdownAnnounced(8, takes_quorum=True), ShutdownAnnounced(8, takes_quorum=False),
+    ShutdownAnnounced(8, takes_quorum=True), ShutdownAnnounced(8, takes_quorum=False), ServicesStopped(8),
 ]  # fmt: skip
 NEW_MESSAGES += [DiskClaims(8, (DiskClaim(0, 2, True), DiskClaim(1, 0, False)))]
 NEW_MESSAGES += [StrayReport(8, (0, 3), (3,))]
