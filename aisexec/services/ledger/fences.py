@@ -436,9 +436,11 @@ class Fences:
         """Return the members whose fence devices may be asked for their power status if the ring breaks.
 
         The result is empty without a term, or if a member has no ledger. Nodes in maintenance are left out.
+        A pair also asks while it synchronises, because its next term has to know whether the devices answer.
         """
         ring = self._facts.ring
-        if self.decision.term is None or ring.statuses.keys() != ring.members:
+        may_ask = self.decision.term is not None or self.is_two_node
+        if not may_ask or ring.statuses.keys() != ring.members:
             return {}
         return {
             member: self.name_of(member)
