@@ -4,11 +4,11 @@ from math import inf
 from types import SimpleNamespace
 
 from aisexec.services.durable.view_change import EPOCH_RINGS
-from aisexec_tools.sim.checkers import boot_time, needless_stops, rolling_restart, slow_fences
+from aisexec_tools.sim.checkers import boot_time, last_vote, needless_stops, rolling_restart, slow_fences
 from aisexec_tools.sim.cluster.boots import BOOTS, FENCED_IN_BOOT
 from aisexec_tools.sim.cluster.fence_hardware import SlowOff
 from aisexec_tools.sim.cluster.history import Ended, History, Notified, Regular, Snapshot
-from aisexec_tools.sim.cluster.shutdowns import SHUTDOWNS, Exited
+from aisexec_tools.sim.cluster.shutdowns import SHUTDOWNS, Exited, TookQuorum
 from aisexec_tools.sim.durable import complete_state, go_on, two_disks
 from aisexec_tools.sim.durable.samples import Contents, DiskImage, DiskSample, State
 from aisexec_tools.sim.edits import newest_data, one_holder, undisturbed, unrelated
@@ -46,6 +46,10 @@ def second_disk(jobs):
 
 def exit_with(only_copies):
     return three_nodes(records=[Snapshot(5, (1, 0), SHUTDOWNS, "sample", None, Exited(only_copies, 1.0))])
+
+
+def took_quorum(running):
+    return three_nodes(records=[Snapshot(5, (1, 0), SHUTDOWNS, "sample", None, TookQuorum(running))])
 
 
 def move(started_at, maintenance_until=0):
@@ -142,6 +146,7 @@ PAIRS = {
     "go-on drops a job": (go_on, forced_view({JOB}), forced_view(set())),
     "a job is on one disk": (two_disks, second_disk({JOB}), second_disk(set())),
     "the only copy leaves": (rolling_restart, exit_with(()), exit_with(("checkpoints",))),
+    "the last vote leaves early": (last_vote, took_quorum(()), took_quorum(("db",))),
     "mounted twice": (one_holder, move(101), move(99)),
     "moved in maintenance": (undisturbed, move(101, 90), move(101, 110)),
     "moved by a restart in a majority": (undisturbed, restart(1, (1,)), restart(1, (1, 2))),
