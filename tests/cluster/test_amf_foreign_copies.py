@@ -22,7 +22,8 @@ TIMEOUT = 60.0
 
 def pair(directory):
     need("aa")
-    return closing(Cluster("aa", directory, Settings(totem={"token": 3000, "token_coefficient": 0})))
+    settings = Settings(totem={"token": 3000, "token_coefficient": 0}, quorum={"two_node": 1})
+    return closing(Cluster("aa", directory, settings))
 
 
 def configure(cluster, steps):

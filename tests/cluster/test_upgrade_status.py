@@ -29,7 +29,8 @@ OUTPUTS = {"plain": "database is busy: 3 locks", "phrase": "database is still bu
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_both_releases_agree_whatever_a_check_prints(new_cluster, tmp_path):
     flag = tmp_path / "busy"
-    cluster = new_cluster("aa", Settings("knet", {"token": RESTART_TOKEN}, checkout=released()))
+    settings = Settings("knet", {"token": RESTART_TOKEN}, quorum={"two_node": 1}, checkout=released())
+    cluster = new_cluster("aa", settings)
     text = "".join(
         CHECKED.format(name=f"{kind}{nodeid}", flag=flag, output=output, node=f"node{nodeid}")
         for kind, output in OUTPUTS.items()
