@@ -50,12 +50,16 @@ def start(guard, component, *argv):
 
 
 def is_in_exec(pid):
-    """Return True if exec(2) has dropped the old program's code, and has not mapped the new one's yet.
+    """Return True if exec(2) has begun to close the program's file, and has not loaded the new program yet.
 
-    The flush lies between the two. Newer kernels block a reader of `wchan` there, but not one of `statm`.
+    Most kernels flush after they have dropped the old program's code, and some block a reader of `wchan`
+    there. Linux 7.3 flushes before that, when only the descriptor has gone.
     """
     size, _, _, code, *_ = map(int, Path(f"/proc/{pid}/statm").read_text().split())
-    return size > 0 and code == 0
+    if size > 0 and code == 0:
+        return True
+    has_closed = set(os.listdir(f"/proc/{pid}/fd")) == {"0", "1", "2"}
+    return has_closed and Path(f"/proc/{pid}/comm").read_text() != "sleep\n"
 
 
 def test_other_programs_end_with_the_lease(machine):
