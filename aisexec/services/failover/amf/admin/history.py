@@ -7,12 +7,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final
 
-from aisexec.config.types.cluster import Cluster, is_service_block
+from aisexec.config.types.cluster import Cluster
 from aisexec.services.base.service import Client, Context
-from aisexec.services.failover.amf.drivers.systemd import is_systemd_check
+from aisexec.services.failover.amf.cluster.slow_checks import advice_for
 from aisexec.services.failover.amf.limits import STATE_ROWS_MAX
 from aisexec.services.failover.amf.names import EntityRef, find_entity, in_words, short_name, units_of
-from aisexec.services.failover.amf.runner.action_results import CHECK
 from aisexec.services.fencing.messages import Action
 from aisexec.services.history.engine import History
 from aisexec.services.history.entries import Entry, describe_action
@@ -42,8 +41,6 @@ _NODE_COMMANDS: Final[Mapping[Operation, str]] = {
     Operation.SHUTDOWN: "node standby --drain {}",
     Operation.REPAIRED: "node clear {}",
 }
-
-SLOW_CHECK_ADVICE: Final = "if the node was only busy, raise 'fall' or 'check_timeout' in amf.conf"
 
 
 def record_command(
@@ -135,18 +132,9 @@ class Listing:
         unit = self._units.get(entry.unit)
         return short_name(entry.unit) if unit is None else unit.label
 
-    def _advice(self, entry: Entry) -> str:
-        """Return what keeps a check that has timed out from failing a healthy step, or ""."""
-        has_timed_out = entry.action == CHECK and entry.has_failed and entry.status is None
-        unit = self._units.get(entry.unit)
-        if not has_timed_out or unit is None or not is_service_block(self._cluster.groups[unit.group], unit):
-            return ""  # the OpenAIS formats have neither key
-        steps = (step for step in unit.components if short_name(step.name) == entry.step)
-        # If systemd does not answer, the unit's check has no result, and does not count as failed.
-        return "" if all(map(is_systemd_check, steps)) else SLOW_CHECK_ADVICE
-
     def _event(self, entry: Entry) -> Event:
-        text = describe_action(entry, self._advice(entry)) if entry.kind is EventKind.ACTION else entry.text
+        advice = advice_for(entry, self._cluster, self._units.get(entry.unit))
+        text = describe_action(entry, advice) if entry.kind is EventKind.ACTION else entry.text
         duration = None if entry.milliseconds is None else entry.milliseconds / 1000
         return Event(
             entry.time / 1e9, entry.kind, self._service(entry), self._node(entry), text, entry.step,
