@@ -26,7 +26,7 @@ from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
 from aisexec.services.failover.amf.messages import AmfMessage, ServicesStopped, ShutdownAnnounced
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
-from aisexec.services.failover.amf.table.updates import announce_shutdown
+from aisexec.services.failover.amf.table import events
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
@@ -95,7 +95,7 @@ class QuorumWait:
         """Follow the shutdowns and the stops while this node is mismatched."""
         status = self._status
         if isinstance(message, ShutdownAnnounced) and message.ring == status.ring_seq:
-            announce_shutdown(status.table, sender, takes_quorum=message.takes_quorum)
+            events.on_shutdown_while_mismatched(status.table, sender, message)
         elif isinstance(message, ServicesStopped):
             self._stopped_in_ring = message.ring
 

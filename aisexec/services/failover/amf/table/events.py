@@ -206,6 +206,11 @@ def on_mismatch(table: Table) -> None:
     table.admin_time = 0
 
 
+def on_shutdown_while_mismatched(table: Table, sender: int, message: ShutdownAnnounced) -> None:
+    """Record a member's shutdown in the discarded table, because this node may have to keep its vote."""
+    updates.announce_shutdown(table, sender, takes_quorum=message.takes_quorum)
+
+
 def release_lost(table: Table, time: int) -> None:
     """Release all lost nodes at once, as a cluster without a quorum provider does."""
     for nodeid in sorted(table.lost):
