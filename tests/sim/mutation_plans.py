@@ -555,7 +555,7 @@ heal 3.2
 0.495669 partition 3/1,2 0.7
 1.095536 msg.send 1 11 one 4 20000 0
 1.332039 msg.send 2 12 one 8 20 0
-1.396000 loss 1 0.25
+1.402000 loss 1 0.25
 1.524187 msg.send 3 13 one 1 20 0
 1.750000 partition 2/1,3 0.4
 """
