@@ -18,7 +18,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from libais._common.misuse import MisuseWarning
-from libais.errors import CsError, CsException, NoQuorumError
+from libais.errors import CheckpointLostError, CsError, CsException, NoQuorumError
 
 if TYPE_CHECKING:
     from libais import amf as amf
@@ -51,6 +51,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "AsyncConnection",
+    "CheckpointLostError",
     "Connection",
     "CsError",
     "CsException",

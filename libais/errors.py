@@ -111,6 +111,15 @@ class NotExistError(CsException):
     advice = "the named object does not exist, or this handle has not joined it"
 
 
+class CheckpointLostError(BadHandleError, NotExistError):
+    """No remaining node has a complete copy of an open checkpoint.  Its code is BAD_HANDLE.
+
+    It is also a NotExistError, which an older daemon gives for a loss.
+    """
+
+    advice = "the checkpoint is lost, because no remaining node has a complete copy: open its name again"
+
+
 class NameTooLongError(CsException):
     code = CsError.NAME_TOO_LONG
     advice = "use a shorter name"
@@ -224,6 +233,8 @@ class _WithBuiltin(type):
 
 def _class_with_builtin(kind: type[CsException]) -> type[CsException]:
     """Return the class of `with_builtin`.  Pickles name this function."""
+    if issubclass(kind, CheckpointLostError):  # a handler for a malformed value must not catch a loss
+        return kind
     if kind not in _WITH_BUILTIN:
         made: Any = kind
         for base, builtin in _BUILTINS.items():

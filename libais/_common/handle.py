@@ -29,6 +29,7 @@ from libais._common.process_bound import ProcessBound
 from libais._common.types import Dispatch
 from libais.errors import (
     BadHandleError,
+    CsException,
     LibraryError,
     MessageError,
     NoQuorumError,
@@ -209,8 +210,12 @@ class ServiceHandle(ProcessBound, Generic[E]):
             return response
         code = self._unpack(what, RESPONSE_HEADER, response).error
         if code == CsError.TRY_AGAIN or (code != CsError.OK and not lenient):
-            raise from_code(code, what)
+            raise self._error_for(code, what)
         return response
+
+    def _error_for(self, code: int, what: str) -> CsException:
+        """Return the exception for the error code of a response."""
+        return from_code(code, what)
 
     def _unpack(self, what: str, layout: Layout[T], response: bytes) -> T:
         try:

@@ -18,9 +18,16 @@ QUORUM_CHECK_INTERVAL: Final = 1.0
 
 OUTCOME_UNKNOWN: Final = "a change that was already sent may still take effect"
 
+CLUSTER_WAITS: Final = "`aisctl status` shows what the cluster waits for"
 
-def timeout_error(what: str, is_read: bool = False, state: NodeState | None = None) -> CsException:
-    """Return the error for a call that a deadline has interrupted.  Without a `state`, ask the daemon."""
+
+def timeout_error(
+    what: str, is_read: bool = False, state: NodeState | None = None, advice: str = CLUSTER_WAITS
+) -> CsException:
+    """Return the error for a call that a deadline has interrupted.  Without a `state`, ask the daemon.
+
+    advice: for a node that has quorum.
+    """
     state = state or node_probe().state()
     doubt = "" if is_read else f"; {OUTCOME_UNKNOWN}"
     if state is NodeState.NO_QUORUM:
@@ -29,7 +36,7 @@ def timeout_error(what: str, is_read: bool = False, state: NodeState | None = No
         return LibraryError(what, advice="the daemon is not running")
     if state is NodeState.UNKNOWN:
         return TimedOutError(what, advice=f"the daemon does not answer{doubt}")
-    return TimedOutError(what, advice=f"`aisctl status` shows what the cluster waits for{doubt}")
+    return TimedOutError(what, advice=f"{advice}{doubt}")
 
 
 def check_seconds(seconds: float | None) -> None:

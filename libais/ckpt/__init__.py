@@ -47,6 +47,7 @@ from libais.ckpt._handle import CheckpointHandle
 from libais.ckpt._mapping import DEFAULT, Mapping, with_max_keys
 from libais.ckpt._types import Attributes, Changes, Section, Status
 from libais.errors import (
+    CheckpointLostError,
     CsException,
     ExistError,
     InvalidParamError,
@@ -157,11 +158,14 @@ class Handle(CheckpointHandle[Event, Checkpoint]):
         identifier = CkptRequest.CHECKPOINT_OPEN
         flags |= _durable(durable)
         try:
-            return self._open(
+            checkpoint = self._open(
                 what, name, lambda number: _open_request(what, identifier, 0, number, name, attributes, flags)
             )
         except NotSupportedError:
             raise NotSupportedError(what, advice=_NEEDS_PROVIDER) from None
+        if attributes is not None:
+            checkpoint._note_attributes(attributes)
+        return checkpoint
 
     def open_async(
         self,
@@ -272,8 +276,10 @@ class Handle(CheckpointHandle[Event, Checkpoint]):
             return Opened(event.invocation, *outcome)
         if identifier == CkptEvent.SYNCHRONIZE:
             done = CKPT_SYNCHRONIZE_EVENT.unpack(message)
-            failure = None
-            if done.error != CsError.OK:
+            failure: CsException | None = None
+            if done.error == CsError.BAD_HANDLE:
+                failure = CheckpointLostError("saCkptCheckpointSynchronizeAsync")
+            elif done.error != CsError.OK:
                 failure = from_code(done.error, "saCkptCheckpointSynchronizeAsync")
             return Synchronized(done.invocation, failure)
         raise LibraryError(f"the daemon sent an event of unknown type {identifier}")

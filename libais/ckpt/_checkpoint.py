@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Any
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, Final, TypeVar
 
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.ckpt import (
@@ -23,6 +23,7 @@ from aisexec_ipc.layouts.ckpt import (
     UPLOAD_BYTES_MAX,
     UPLOAD_VECTORS_MAX,
     CkptCheckpointRequest,
+    CkptCreationFlag,
     CkptOverwriteRequest,
     CkptRequest,
     CkptRetentionRequest,
@@ -43,7 +44,7 @@ from libais.ckpt._following import Follower, await_report
 from libais.ckpt._handle import CheckpointHandle
 from libais.ckpt._iteration import ContentIteration, SectionIteration
 from libais.ckpt._long_calls import LongCalls
-from libais.ckpt._types import Changes, ReadParts, Section, Status, WriteParts, attributes_of
+from libais.ckpt._types import Attributes, Changes, ReadParts, Section, Status, WriteParts, attributes_of
 from libais.ckpt._vectors import (
     Reading,
     pack_section_read,
@@ -55,11 +56,18 @@ from libais.ckpt._vectors import (
 )
 from libais.errors import (
     BadHandleError,
+    CheckpointLostError,
     InvalidParamError,
     LibraryError,
     NoResourcesError,
     NoSpaceError,
     NotExistError,
+)
+
+T = TypeVar("T")
+
+_NO_ACTIVE_REPLICA: Final = (
+    "the checkpoint has no active replica: call active_replica_set; an older daemon also says this of a loss"
 )
 
 
@@ -73,6 +81,9 @@ class Checkpoint(Closing):
     if the daemon stays unavailable for longer than the handle's `retry_for`.  Methods that modify the
     checkpoint raise AccessError without OpenFlag.WRITE, and NotExistError if there is no active replica (see
     `active_replica_set`).
+
+    While only an absent node has a complete copy, the calls are retried for `retry_for`, and then raise
+    TryAgainError.  Once the cluster has stopped waiting for that node, they raise CheckpointLostError.
     """
 
     def __init__(
@@ -83,6 +94,11 @@ class Checkpoint(Closing):
         self._handle = handle
         self._number = number
         self._closed = False
+        self._is_closing = False
+        self._may_lack_active_replica = True
+        """False once the attributes are known, unless they make a program choose the active replica."""
+        self._on_lost: Callable[[], object] = lambda: None
+        """Called whenever the daemon reports that the checkpoint is lost."""
         self._follower = Follower(handle, number)
 
     @property
@@ -94,10 +110,40 @@ class Checkpoint(Closing):
         if self._closed:
             raise BadHandleError(f"{what}: the checkpoint is closed")
 
+    def _raise_if_lost(self, what: str) -> None:
+        """Explain a BAD_HANDLE.  For a checkpoint that this process still has open, it means a loss."""
+        if not (self._is_closing or self._handle.closed or self._handle._connection.is_inherited):
+            self._on_lost()
+            raise CheckpointLostError(what) from None
+
+    def _note_attributes(self, attributes: Attributes) -> None:
+        self._may_lack_active_replica = bool(attributes.creation_flags & CkptCreationFlag.COLLOCATED)
+
+    def _on_section(self, call: Callable[..., T], key: Name, *arguments: object) -> T:
+        """Make a call on one section.  Raise KeyError if that section is missing, and for no other reason.
+
+        NotExistError does not tell that, because a loss and a missing active replica raise it too.
+        """
+        is_unambiguous = not self._may_lack_active_replica
+        while True:
+            try:
+                return call(key, *arguments)
+            except CheckpointLostError:
+                raise
+            except NotExistError:
+                if is_unambiguous:
+                    raise KeyError(key) from None
+            # This raises without an active replica.  One may just have been set, so the call is repeated.
+            self._note_attributes(self.status_get().attributes)
+            is_unambiguous = True
+
     def _request(self, what: str, parts: Sequence[Buffer] | Buffer) -> bytes:
         self._check_open(what)
         try:
             return self._handle._request(what, parts)
+        except BadHandleError:
+            self._raise_if_lost(what)
+            raise
         except NoSpaceError:
             advice = "the checkpoint has reached its max_sections or its checkpoint_size"
             raise NoSpaceError(what, advice=advice) from None
@@ -108,9 +154,15 @@ class Checkpoint(Closing):
             )
             raise NoResourcesError(what, advice=advice) from None
 
-    def _query(self, what: str, parts: Sequence[Buffer] | Buffer) -> bytes:
+    def _query(
+        self, what: str, parts: Sequence[Buffer] | Buffer, step: Callable[[bytes], object] | None = None
+    ) -> bytes:
         self._check_open(what)
-        return self._handle._query(what, parts)
+        try:
+            return self._handle._query(what, parts, step)
+        except BadHandleError:
+            self._raise_if_lost(what)
+            raise
 
     def _long_calls(self) -> LongCalls:
         return LongCalls(self._handle, self._number, self._request, self._query)
@@ -122,6 +174,7 @@ class Checkpoint(Closing):
     def close(self) -> None:
         """Close the checkpoint (saCkptCheckpointClose).  Closing it again has no effect."""
         if not self.closed:
+            self._is_closing = True
             self._handle._close_checkpoint(self._number)
             self._closed = True
 
@@ -149,7 +202,12 @@ class Checkpoint(Closing):
         """Return the checkpoint's attributes, number of sections and memory use."""
         what = "saCkptCheckpointStatusGet"
         head = CkptCheckpointRequest(CkptRequest.STATUS_GET, CKPT_CHECKPOINT_REQUEST.size, self._number)
-        response = self._query(what, CKPT_CHECKPOINT_REQUEST.pack(head))
+        try:
+            response = self._query(what, CKPT_CHECKPOINT_REQUEST.pack(head))
+        except CheckpointLostError:
+            raise
+        except NotExistError:
+            raise NotExistError(what, advice=_NO_ACTIVE_REPLICA) from None
         answer = self._handle._unpack(what, CKPT_STATUS_RESPONSE, response)
         return Status(attributes_of(answer.attributes), answer.section_count, answer.memory_used)
 
@@ -254,7 +312,7 @@ class Checkpoint(Closing):
         GEQ_EXPIRATION_TIME (those that expire no later or no earlier than `expiration_time`), or CORRUPTED.
         """
         self._check_open("saCkptSectionIterationInitialize")
-        return SectionIteration(self._handle, self._number, chosen, to_time(expiration_time))
+        return SectionIteration(self._handle, self._query, self._number, chosen, to_time(expiration_time))
 
     # --- data ----------------------------------------------------------------------------------
 
@@ -333,8 +391,10 @@ class Checkpoint(Closing):
         self._check_open("saCkptCheckpointChangesGet")
         try:
             return self._follower.changes(timeout)
-        except BaseException:
+        except BaseException as error:
             self._follower.forget()
+            if isinstance(error, BadHandleError):
+                self._raise_if_lost("saCkptCheckpointChangesGet")
             raise
 
     # --- many whole sections, for Mapping --------------------------------------------------------
@@ -354,13 +414,13 @@ class Checkpoint(Closing):
             if data is not None:
                 contents.append((key, data))
             else:
-                with contextlib.suppress(NotExistError):
-                    contents.append((key, self.read(key)))
+                with contextlib.suppress(KeyError):
+                    contents.append((key, self._on_section(self.read, key)))
         return contents
 
     def _read_all(self) -> list[tuple[bytes, bytes | None]]:
         self._check_open("saCkptSectionIterationInitialize")
-        with ContentIteration(self._handle, self._number, CkptSectionsChosen.ANY, 0) as lists:
+        with ContentIteration(self._handle, self._query, self._number, CkptSectionsChosen.ANY, 0) as lists:
             return [entry for entries in lists for entry in entries]
 
     def _read_named(self, keys: list[bytes]) -> Iterator[tuple[bytes, bytes | None]]:

@@ -19,7 +19,7 @@ from libais._common.sa_types import to_time
 from libais._common.timeouts import Countdown
 from libais.ckpt._handle import CheckpointHandle
 from libais.ckpt._types import Changes
-from libais.errors import InvalidParamError, LibraryError, NotSupportedError
+from libais.errors import BadHandleError, InvalidParamError, LibraryError, NotSupportedError
 
 WHAT = "saCkptCheckpointChangesGet"
 
@@ -66,9 +66,10 @@ class Follower:
 
         try:
             response = self._handle._query_aside(WHAT, request, countdown.left)
-        except LibraryError:
+        except (LibraryError, BadHandleError):
             # An exiting daemon ends the two connections one after the other. A request on the handle's own
             # connection waits for its end, by which `libais.connect` knows that it must reconnect.
+            # Otherwise, a ticket that has ended with that connection would look like a lost checkpoint.
             self._follow()
             raise
         try:

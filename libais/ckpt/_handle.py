@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc.addresses import using_directory
@@ -21,9 +21,14 @@ from libais._common.opening import E, OpeningHandle, T
 from libais._common.timeouts import QUORUM_CHECK_INTERVAL
 from libais._common.waiting_calls import WaitingCalls
 from libais.ckpt._vectors import PAYLOAD_SIZE_OFFSETS
-from libais.errors import LibraryError, NoQuorumError, TryAgainError, from_code, from_os_error
+from libais.errors import CsException, LibraryError, NoQuorumError, TryAgainError, from_os_error
 
 R = TypeVar("R")
+
+_UNAVAILABLE: Final = (
+    "the daemon is busy, or waits for an absent node that has the checkpoint (see its log); the call had no"
+    " effect: retry it, or set a longer retry_for"
+)
 
 
 class CheckpointHandle(OpeningHandle[E, T]):
@@ -48,6 +53,11 @@ class CheckpointHandle(OpeningHandle[E, T]):
         """Return a context for one long call.  The daemon keeps the state of only one for each connection."""
         self._check_owner(what)
         return deadline.holding(self._long_call_lock)
+
+    def _error_for(self, code: int, what: str) -> CsException:
+        if code == CsError.TRY_AGAIN:
+            return TryAgainError(what, advice=_UNAVAILABLE)
+        return super()._error_for(code, what)
 
     def _connect_again(self, service: str) -> Connection:
         with using_directory(self._directory):
@@ -87,7 +97,7 @@ class CheckpointHandle(OpeningHandle[E, T]):
             code = self._unpack(what, RESPONSE_HEADER, response).error
             if code == CsError.OK:
                 return response
-            failure = from_code(code, what)
+            failure = self._error_for(code, what)
         self._check_open(what)
         if self._connection.is_broken:  # the other connection may have reached a new daemon
             raise LibraryError(f"{what}: the daemon has exited or closed the connection")

@@ -6,7 +6,7 @@ import contextlib
 import weakref
 from abc import abstractmethod
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, ClassVar, TypeVar
 
 from aisexec_ipc.errors import CsError
@@ -33,7 +33,7 @@ T = TypeVar("T")
 
 
 class _Iteration(ServiceIteration[T]):
-    """An iterator whose responses each have several entries."""
+    """An iterator whose responses each have several entries.  `query` sends its checkpoint's requests."""
 
     _next: ClassVar[CkptRequest]
 
@@ -42,10 +42,15 @@ class _Iteration(ServiceIteration[T]):
         """Decode the entries of a response.  Raises ValueError if it is malformed."""
 
     def __init__(
-        self, handle: CheckpointHandle[Any, Any], checkpoint: int, chosen: CkptSectionsChosen, time: int
+        self,
+        handle: CheckpointHandle[Any, Any],
+        query: Callable[..., bytes],
+        checkpoint: int,
+        chosen: CkptSectionsChosen,
+        time: int,
     ) -> None:
         super().__init__(handle, "saCkptSectionIterationNext")
-        self._query, self._iterations = handle._query, handle._iterations
+        self._query, self._query_handle, self._iterations = query, handle._query, handle._iterations
         for number, iterator in self._iterations.copy().items():
             if iterator() is None:  # an interrupted call has left it open
                 with contextlib.suppress(BadHandleError):
@@ -72,7 +77,7 @@ class _Iteration(ServiceIteration[T]):
         return self._ready.popleft() if self._ready else super().__next__()
 
     def _request_next(self) -> bytes:
-        return self._call("saCkptSectionIterationNext", self._next, self._number)
+        return self._query("saCkptSectionIterationNext", _pack(self._next, self._number))
 
     def _decode(self, response: bytes) -> T:
         self._ready.extend(self._entries(response))
@@ -84,12 +89,14 @@ class _Iteration(ServiceIteration[T]):
         self._finalize(self._number)
 
     def _finalize(self, number: int) -> None:
-        self._call("saCkptSectionIterationFinalize", CkptRequest.ITERATION_FINALIZE, number)
+        # The iteration may be one of another checkpoint, so its BAD_HANDLE says nothing about this one.
+        self._query_handle("saCkptSectionIterationFinalize", _pack(CkptRequest.ITERATION_FINALIZE, number))
         self._iterations.pop(number, None)
 
-    def _call(self, what: str, identifier: CkptRequest, number: int) -> bytes:
-        request = CkptIterationRequest(identifier, CKPT_ITERATION_REQUEST.size, number, SECTIONS_AT_ONCE)
-        return self._query(what, CKPT_ITERATION_REQUEST.pack(request))
+
+def _pack(identifier: CkptRequest, number: int) -> bytes:
+    request = CkptIterationRequest(identifier, CKPT_ITERATION_REQUEST.size, number, SECTIONS_AT_ONCE)
+    return CKPT_ITERATION_REQUEST.pack(request)
 
 
 class SectionIteration(_Iteration[Section]):

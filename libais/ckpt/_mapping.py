@@ -16,7 +16,7 @@ from libais.ckpt._checkpoint import Checkpoint
 from libais.ckpt._dictionary import Dictionary, listed_keys
 from libais.ckpt._following import await_report
 from libais.ckpt._types import Attributes, Changes
-from libais.errors import AccessError, ExistError, InvalidParamError, NoSpaceError, NotExistError
+from libais.errors import AccessError, ExistError, InvalidParamError, NoSpaceError
 
 T = TypeVar("T")
 
@@ -58,6 +58,7 @@ class Mapping(Closing, Dictionary[Name]):
       release 1.11.0 on all nodes.  Of several concurrent `setdefault` calls in one partition, exactly one
       wins.  `pop`, `popitem`, `clear` and `update` are not atomic.
     - When a network partition heals, one side's state replaces the other's entirely.  The log names the side.
+    - A lost checkpoint raises CheckpointLostError, and never counts as a missing key.
 
     Keys are str or bytes and must not be empty; "x" and b"x" are the same key, and iteration yields str.
     Values are bytes.  The mapping is thread-safe.  A missing key raises KeyError; other errors are those of
@@ -71,8 +72,8 @@ class Mapping(Closing, Dictionary[Name]):
 
     def __getitem__(self, key: Name) -> bytes:
         try:
-            return self.checkpoint.read(_checked(key))
-        except NotExistError:
+            return self.checkpoint._on_section(self.checkpoint.read, _checked(key))
+        except KeyError:
             raise KeyError(key) from None
 
     def __setitem__(self, key: Name, value: bytes) -> None:
@@ -83,9 +84,9 @@ class Mapping(Closing, Dictionary[Name]):
             return
         for _ in self._attempts():
             try:
-                self.checkpoint.section_overwrite(name, value)
+                self.checkpoint._on_section(self.checkpoint.section_overwrite, name, value)
                 return
-            except NotExistError:
+            except KeyError:
                 pass
             except (InvalidParamError, NoSpaceError) as error:
                 raise self._explained(error, name, value, is_new=False) from None
@@ -156,8 +157,8 @@ class Mapping(Closing, Dictionary[Name]):
         name = _checked(key)
         for _ in self._attempts():
             try:
-                return self.checkpoint.read(name)
-            except NotExistError:
+                return self[name]
+            except KeyError:
                 pass
             if self._create(name, default):
                 break
@@ -165,8 +166,8 @@ class Mapping(Closing, Dictionary[Name]):
 
     def __delitem__(self, key: Name) -> None:
         try:
-            self.checkpoint.section_delete(_checked(key))
-        except NotExistError:
+            self.checkpoint._on_section(self.checkpoint.section_delete, _checked(key))
+        except KeyError:
             raise KeyError(key) from None
 
     def __iter__(self) -> Iterator[str]:
@@ -186,8 +187,8 @@ class Mapping(Closing, Dictionary[Name]):
         if not isinstance(key, str | bytes) or not key:
             return False
         try:
-            self.checkpoint.read(key, size=0)
-        except NotExistError:
+            self.checkpoint._on_section(self.checkpoint.read, key, 0)
+        except KeyError:
             return False
         return True
 

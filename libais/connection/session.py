@@ -30,7 +30,7 @@ from libais._common.handle import ServiceHandle
 from libais._common.node_probe import NodeState, node_probe
 from libais._common.sa_types import decode
 from libais._common.threads import finished, in_thread
-from libais._common.timeouts import Countdown, check_seconds, timeout_error
+from libais._common.timeouts import CLUSTER_WAITS, Countdown, check_seconds, timeout_error
 from libais._common.waking import Signal
 from libais.connection.held_locks import held_locks, recorded
 from libais.errors import (
@@ -71,9 +71,9 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """Something that a connection has lost.  `name` is that of the lock, queue, channel, group or lease."""
+    """Something that a connection has lost.  `name` is that of the lock, queue or other object."""
 
-    kind: Literal["connection", "lock", "jobs", "events", "group", "lease"]
+    kind: Literal["connection", "lock", "jobs", "events", "group", "lease", "settings"]
     name: str
     reason: str
 
@@ -118,6 +118,8 @@ class Link(Generic[H, R]):
         """The program's object, if the link is needed only while that exists.  See `Session.close_unused`."""
         self.is_busy: Callable[[R], bool] = lambda _: False
         """True while closing would take something from the program, even though `user` is gone."""
+        self.timeout_advice = CLUSTER_WAITS
+        """What a call says if it times out on a node that has quorum."""
         self.reset()
         session.links.add(self)
 
@@ -183,7 +185,8 @@ class Link(Generic[H, R]):
         except CallTimedOutError as timed_out:
             has_no_effect = is_read or not timed_out.has_begun
         state = await self.session.anode_state()
-        raise with_builtin(timeout_error(f"{what} timed out after {seconds:.3g} s", has_no_effect, state))
+        what = f"{what} timed out after {seconds:.3g} s"
+        raise with_builtin(timeout_error(what, has_no_effect, state, self.timeout_advice))
 
     async def aopened(self, what: str, timeout: float | None) -> R:
         """Return the object, and open it first if necessary.  None waits indefinitely for the daemon."""
@@ -335,7 +338,7 @@ class Link(Generic[H, R]):
                 what = f"{what} timed out after {seconds:.3g} s"
                 if unreachable is not None:
                     raise with_builtin(type(unreachable)(f"{what}: {unreachable.what}", advice="")) from None
-                raise with_builtin(timeout_error(what, is_read)) from None
+                raise with_builtin(timeout_error(what, is_read, advice=self.timeout_advice)) from None
             except CsException as error:
                 raise in_python_terms(error, what) from None
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import math
 from collections.abc import Iterable, Iterator, Sequence
@@ -14,13 +15,13 @@ from aisexec_ipc.layouts.ckpt import STORE_SECTIONS_MAX
 from libais import ckpt
 from libais._common import send_check
 from libais._common.call_thread import CallThread
-from libais._common.timeouts import Countdown
+from libais._common.timeouts import CLUSTER_WAITS, Countdown
 from libais.ckpt._dictionary import Dictionary, listed_keys
 from libais.ckpt._following import await_report
 from libais.ckpt._mapping import assignment_of, pairs_of
 from libais.connection.base import Named
 from libais.connection.changes import with_callers_locks
-from libais.connection.session import Link, Session
+from libais.connection.session import Link, Loss, Session
 
 T = TypeVar("T")
 
@@ -55,16 +56,28 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], Dictionary[str]):
 
     Each access has the connection's timeout, which `libais.timeout` can shorten.  With asyncio, use `aget`,
     `aset`, `asetdefault`, `aupdate`, `adelete`, `akeys`, `aitems` and `achanges`.
+
+    If the dictionary is lost, its calls raise CheckpointLostError, and the first also reports to `on_lost`.
+    The object does not create an empty dictionary by itself, because every key would then seem deleted.
     """
 
     def __init__(
         self, session: Session, name: str, durable: bool, timeout: float | None, max_keys: int | None = None
     ) -> None:
         def open_mapping(handle: ckpt.Handle) -> ckpt.Mapping:
-            return handle.mapping(name, durable=durable, max_keys=max_keys)
+            mapping = handle.mapping(name, durable=durable, max_keys=max_keys)
+            unreported = [Loss("settings", name, "no remaining node has a complete copy")]
+
+            def report_once() -> None:
+                with contextlib.suppress(IndexError):  # several threads can notice the loss
+                    session.report(unreported.pop())
+
+            mapping.checkpoint._on_lost = report_once
+            return mapping
 
         # With retry_for, the handle would give up on a read before the connection's timeout.
         link = Link[ckpt.Handle, ckpt.Mapping](session, _SettingsHandle, open_mapping, retry_for=0.0)
+        link.timeout_advice = f"{CLUSTER_WAITS}, and the daemon's log whether this node lacks the dictionary"
         self._store = functools.partial(_store, link)
         self._following = CallThread()
         """Waits for changes on behalf of a task, beside the other calls."""

@@ -45,6 +45,10 @@ static void answer(void)
         state = (struct session){serial, state.total + amount};
         result = saCkptSectionOverwrite(sessions, &id, &state, sizeof state); /* store first, then acknowledge */
     }
+    if (result == SA_AIS_ERR_BAD_HANDLE) { /* AMF starts the program again */
+        fprintf(stderr, "the sessions are lost\n");
+        exit(1);
+    }
     if (result != SA_AIS_OK) { /* the client retries */
         fprintf(stderr, "cannot store session %s: error %d\n", name, result);
         return;

@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import contextlib
 import struct
-from typing import Final, NamedTuple
+from collections.abc import Callable
+from typing import Final, NamedTuple, TypeVar
 
 from aisexec_ipc.addresses import using_directory
 from aisexec_ipc.waiting import Waiter
 from libais import ckpt
-from libais.errors import ExistError, InvalidParamError, NotExistError
+from libais.errors import BadHandleError, CheckpointLostError, ExistError, InvalidParamError
+
+T = TypeVar("T")
 
 NAME: Final = "aisexec-leaders"
 """The name of the checkpoint."""
@@ -73,34 +76,51 @@ class LeaderValues:
                 self._checkpoint = self._handle.open(NAME, _ATTRIBUTES)
             return self._checkpoint
 
+    def _call(self, action: Callable[[ckpt.Checkpoint], T]) -> T:
+        """Run an action on the checkpoint, and open a new one if it is lost.
+
+        That hides no value: a leader's node has a complete copy, so a loss takes only those of dead leaders.
+        """
+        while True:
+            checkpoint = self._open()
+            try:
+                return action(checkpoint)
+            except BadHandleError as error:
+                with self._lock:
+                    if self._checkpoint is checkpoint:  # otherwise another thread has closed the lost one
+                        if not isinstance(error, CheckpointLostError):
+                            raise
+                        self._checkpoint = None
+                        checkpoint.close()
+
     def store(self, name: bytes, number: int, value: bytes) -> None:
         """Store the value of the leader with fencing token `number`. Raises the errors of `Checkpoint`."""
         if len(value) > VALUE_MAX:
             raise InvalidParamError(f"leader {name!r}: value of {len(value)} bytes, limit {VALUE_MAX}")
-        checkpoint = self._open()
         content = _NUMBER.pack(number) + value
         try:
-            checkpoint.section_create(name, content)
+            self._call(lambda checkpoint: checkpoint.section_create(name, content))
         except ExistError:
-            checkpoint.section_overwrite(name, content)
+            self._call(lambda checkpoint: ckpt.Mapping(checkpoint).__setitem__(name, content))
 
     def load(self, name: bytes, first: int) -> tuple[int, bytes | None]:
         """Return the fencing token and the value, if any, of the leader that is listed with token `first`."""
         try:
-            content = self._open().read(name)
-        except NotExistError:
+            content = self._call(lambda checkpoint: ckpt.Mapping(checkpoint)[name])
+        except KeyError:
             return first, None
         number = int.from_bytes(content[: _NUMBER.size], "little")
         return (number, content[_NUMBER.size :]) if 0 <= number - first < TOKENS_PER_GRANT else (first, None)
 
     def forget(self, name: bytes) -> None:
         """Delete the value for `name`, if it has one.  The caller must hold the lock."""
-        with contextlib.suppress(NotExistError):
-            self._open().section_delete(name)
+        with contextlib.suppress(KeyError):
+            self._call(lambda checkpoint: ckpt.Mapping(checkpoint).__delitem__(name))
 
     def oldest_names(self) -> list[bytes]:
         """Return the names that have a value, beginning with the one that was written longest ago."""
-        return [one.section_id for one in sorted(self._open().sections(), key=lambda one: one.last_update)]
+        sections = self._call(lambda checkpoint: list(checkpoint.sections()))
+        return [one.section_id for one in sorted(sections, key=lambda one: one.last_update)]
 
     def close(self) -> None:
         """Close the checkpoint.  The daemon deletes it ten minutes after its last user has closed it."""

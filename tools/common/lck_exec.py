@@ -76,6 +76,8 @@ def run_job(locks: lck.Handle, job: Job, warn: Callable[[str], object]) -> int:
             return _run_command(job, locks, lock, lambda: None, warn)
         if done.ran_elsewhere():  # it may have run while we took the lock
             raise _ran_elsewhere(job)
+        if done.read_error is not None:
+            warn(f"running {job.command[0]}, although another node may have run it: {done.read_error}")
         done.note()
         return _run_command(job, locks, lock, done.forget, warn)
 

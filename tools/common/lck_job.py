@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from libais import ckpt, cpg
-from libais.errors import CsException, ExistError, NotExistError
+from libais.errors import CheckpointLostError, CsException, ExistError, TryAgainError
 from libais.lck._cron import KEPT, Job
 
 NAME: Final = "aisexec-lck"
@@ -29,6 +29,8 @@ class JobRecord:
         self._job = Job(lock, program, time.time())
         self._retry_for = retry_for
         self._node = 0
+        self.read_error: CsException | None = None
+        """Set if the last `ran_elsewhere` could not read records that another node may have."""
 
     @contextlib.contextmanager
     def _checkpoint(self) -> Iterator[ckpt.Checkpoint]:
@@ -40,15 +42,15 @@ class JobRecord:
 
     def ran_elsewhere(self) -> bool:
         """Return True if another node has started this job at about the same time."""
-        with contextlib.suppress(CsException), self._checkpoint() as checkpoint:
-            return any(self._is_of_another(checkpoint, section) for section in self._job.to_read)
-        return False
-
-    def _is_of_another(self, checkpoint: ckpt.Checkpoint, section: bytes) -> bool:
+        self.read_error = None
         try:
-            return self._job.was_run_elsewhere(checkpoint.read(section), self._node)
-        except NotExistError:
+            with self._checkpoint() as checkpoint:
+                records = ckpt.Mapping(checkpoint).snapshot(self._job.to_read)
+        except CsException as error:
+            if isinstance(error, TryAgainError | CheckpointLostError):
+                self.read_error = error
             return False
+        return any(self._job.was_run_elsewhere(record, self._node) for _, record in records)
 
     def note(self) -> None:
         """Record that this node is starting the job."""
