@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterator
 
 from aisexec.journal.long_changes import Deletions, LongChange
 from aisexec.journal.records import Fields
@@ -57,16 +58,21 @@ class Backlog:
         """True if the batch that `take` would return ends inside a transaction."""
         return self._closed[0][3] if self._closed else self.is_provisional
 
+    def _batches(self) -> list[tuple[list[Fields], list[LongChange]]]:
+        return [*(batch[:2] for batch in self._closed), (self._open, self._open_long)]
+
+    def single_keys(self) -> Iterator[bytes]:
+        """Yield the keys of all batches, except those of `Deletions`."""
+        for records, long_changes in self._batches():
+            yield from (record[1] for record in records)
+            yield from (change.key for change in long_changes if not isinstance(change, Deletions))
+
     def changed_keys(self) -> set[bytes] | None:
         """Return the keys of all batches, or None if `Deletions` make them too many."""
-        keys: set[bytes] = set()
-        for records, long_changes in (*(batch[:2] for batch in self._closed), (self._open, self._open_long)):
-            keys.update(record[1] for record in records)
-            for change in long_changes:
-                if isinstance(change, Deletions):
-                    return None
-                keys.add(change.key)
-        return keys
+        for _, long_changes in self._batches():
+            if any(isinstance(change, Deletions) for change in long_changes):
+                return None
+        return set(self.single_keys())
 
     def take(self) -> tuple[list[Fields], list[LongChange]]:
         """Remove and return the oldest batch, which is empty if nothing is queued."""

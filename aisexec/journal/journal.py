@@ -23,6 +23,7 @@ that those have made obsolete, and that the owner deletes later, it may return a
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
+from itertools import islice
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
@@ -32,6 +33,7 @@ from aisexec.journal.limits import (
     BACKLOG_BYTES_MAX,
     CHANGE_BYTES_MAX,
     COMMIT_BYTES_MAX,
+    COPIED_KEYS_MAX,
     COPY_BYTES_MAX,
     FORGOTTEN_PER_STEP,
     KEY_BYTES_MAX,
@@ -219,7 +221,12 @@ class Journal:
 
     def _after_long_change(self) -> None:
         self.batch_is_full = True  # the next long change must not join this transaction, and delay its end
-        if self._backlog.bytes > BACKLOG_BYTES_MAX + self._index.bytes:
+        self._limit_backlog()
+
+    def _limit_backlog(self) -> None:
+        # After a failure all values are copied anyway, and a short backlog is dropped in a short step.
+        most = COMMIT_BYTES_MAX if self.failure else BACKLOG_BYTES_MAX + self._index.bytes
+        if self._backlog.bytes > most:
             self._start_new_chain()
 
     def _add(self, kind: Kind, key: bytes, offset: int, data: bytes) -> None:
@@ -232,8 +239,8 @@ class Journal:
         self._index.on_change(record)
         backlog.add(record, RECORD_OVERHEAD + len(key) + len(data))
         self.batch_is_full |= backlog.filled >= COMMIT_BYTES_MAX
-        if backlog.bytes > BACKLOG_BYTES_MAX + self._index.bytes:
-            self._start_new_chain()
+        if backlog.bytes > BACKLOG_BYTES_MAX or self.failure:  # most changes save the call
+            self._limit_backlog()
 
     def end_batch(self) -> None:
         """Mark a consistent point. Later changes go into another commit."""
@@ -362,8 +369,8 @@ class Journal:
         valid, up to `synced`, until the new one is complete.
         """
         self._is_provisional = self._backlog.is_provisional
+        self._index.abandon_segments(self._number, self._backlog.single_keys())
         self._backlog, self.batch_is_full = Backlog(is_provisional=self._is_provisional), False
-        self._index.forget_segments()
         self._first = self._current = NO_SEGMENT
         self._end = self._size = 0
         self._copying = None
@@ -418,7 +425,7 @@ class Journal:
             return None
         if oldest != NO_SEGMENT and self._current - oldest <= self._kept_segments:
             return None
-        return self._index.to_copy(self._current)
+        return self._index.oldest_key()
 
     @property
     def _kept_segments(self) -> int:
@@ -471,7 +478,8 @@ class Journal:
         if self._copying is not None and _is_replaced(self._copying.key, records):
             self._copying = None
         if copy_bytes and (ahead := self._keys_ahead()) is not None:
-            records += self._copies(copy_bytes, ahead)
+            is_new_chain = self._index.oldest(current) == NO_SEGMENT
+            records += islice(self._copies(copy_bytes, ahead), COPIED_KEYS_MAX if is_new_chain else None)
         self._serial += 1
         lsn = self.lsn - backlog.count
         oldest = NO_SEGMENT if self._is_provisional else self._index.oldest(current)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import OrderedDict, defaultdict
 from collections.abc import Iterable, Iterator
 
+from aisexec.journal.limits import UNWRITTEN_KEYS_PER_GROUP
 from aisexec.journal.records import NO_SEGMENT, RECORD_OVERHEAD, Fields, Kind
 
 _PUT, _DELETE = Kind.PUT, Kind.DELETE  # a global is faster than an enum attribute
@@ -18,6 +19,11 @@ class LiveIndex:
         self._segment_of: dict[bytes, int] = {}
         self._keys: defaultdict[int, OrderedDict[bytes, None]] = defaultdict(OrderedDict)
         """The keys of each segment. A plain dictionary would search for its first key after each removal."""
+        self._last_abandoned = NO_SEGMENT
+        """A key in this segment, or under any lower number, counts as being in no segment."""
+        self._unwritten_group = NO_SEGMENT
+        """The number under which `abandon_segments` lists the keys that were never written. It counts down.
+        """
         self.bytes = 0
         """Space that all live keys and values need in a segment."""
 
@@ -86,12 +92,21 @@ class LiveIndex:
             self._segment_of[key] = segment
             self._keys[segment][key] = None
 
-    def forget_segments(self) -> None:
-        """Mark every key as being in no segment, so that all values are copied again."""
-        self._segment_of = dict.fromkeys(self._sizes, NO_SEGMENT)
-        self._keys.clear()
-        if self._sizes:
-            self._keys[NO_SEGMENT] = OrderedDict.fromkeys(self._sizes)
+    def abandon_segments(self, last: int, dropped: Iterable[bytes]) -> None:
+        """Let all values be copied again, because the segments up to `last` no longer count.
+
+        `dropped` are the keys of the changes that will not be written. A failing disk repeats this call, so
+        it visits no other key.
+        """
+        assert last >= self._last_abandoned
+        self._last_abandoned = last
+        for key in dropped:
+            if key not in self._sizes:
+                self.forget(key)
+            elif key not in self._segment_of:
+                if len(self._keys.get(self._unwritten_group, ())) >= UNWRITTEN_KEYS_PER_GROUP:
+                    self._unwritten_group -= 1
+                self.move(key, self._unwritten_group)
 
     def _leave(self, segment: int, key: bytes) -> None:
         keys = self._keys[segment]
@@ -101,9 +116,11 @@ class LiveIndex:
 
     def oldest(self, current: int) -> int:
         """Return the oldest segment that holds a live value, or `current` if there is no live value."""
-        return min(self._keys) if self._keys else current
+        if not self._keys:
+            return current
+        oldest = min(self._keys)
+        return oldest if oldest > self._last_abandoned else NO_SEGMENT
 
-    def to_copy(self, current: int) -> bytes | None:
-        """Return a key from the oldest segment, or None if that is the current segment."""
-        oldest = self.oldest(current)
-        return next(iter(self._keys[oldest])) if oldest != current else None
+    def oldest_key(self) -> bytes:
+        """Return a key that is in no segment, or else one from the oldest segment. There must be one."""
+        return next(iter(self._keys[min(self._keys)]))

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from aisexec.journal.joined import Content
 from aisexec.journal.journal import Journal
-from aisexec.journal.steps import DropSegments, ReadSegment, Step
+from aisexec.journal.steps import Commit, DropSegments, ReadSegment, Step
 from aisexec.services.base.machine import Writes
 from aisexec.services.base.service import Context
 from aisexec.services.base.slices import Work
@@ -36,8 +36,11 @@ OWN_KEYS: Final[tuple[bytes, ...]] = VIEW, STATE, POSITION
 RETRY_AFTER: Final = 1.0
 """Seconds between attempts to write to a failing disk."""
 
-RETRY_BYTES_PER_SECOND: Final = 16 * 1024 * 1024
-"""Each attempt to write a second state can fill the disk, so the pause grows with the size of the state."""
+RETRY_BYTES_PER_SECOND: Final = 2 * 1024 * 1024
+"""A disk without room for the whole state takes a part at each attempt. The pause grows with that part."""
+
+RETRY_AFTER_MAX: Final = 30.0
+"""The longest pause between two attempts, in seconds."""
 
 PROGRESS_MAX: Final = 4096
 """The reports that wait for a failing disk. The oldest is dropped, since each later one includes it."""
@@ -106,6 +109,8 @@ class Writer:
         """The position of the last such change in this ring."""
         self._may_defer = True
         self._steps_ended = 0
+        self._attempt_bytes = 0
+        """The size of the commits that the present attempt has written to a failing disk."""
         self._only_drops = False
         """True if the step in flight only deletes files. That also works on a full disk."""
         self._read: tuple[ReadSegment, Callable[[str | None], None]] | None = None
@@ -441,6 +446,8 @@ class Writer:
         step = None if journal is None else journal.take(may_copy=self.writes and self._comparing is None)
         self._busy = step is not None
         self._only_drops = isinstance(step, DropSegments)
+        if self.failure and isinstance(step, Commit):
+            self._attempt_bytes += len(step.data)
         return step
 
     def _on_step_done(self, error: str | None) -> None:
@@ -460,7 +467,7 @@ class Writer:
         if journal.failure != self.failure and not self._only_drops:
             self._on_failure_changed(journal)
         if journal.failure:
-            pause = 0.0 if self.complete else journal.live_bytes / RETRY_BYTES_PER_SECOND
+            pause = min(self._attempt_bytes / RETRY_BYTES_PER_SECOND, RETRY_AFTER_MAX)
             self._context.call_later(max(RETRY_AFTER, pause), self._retry)
             return
         saved = self._take_progress(journal)
@@ -490,9 +497,11 @@ class Writer:
         return saved
 
     def _on_failure_changed(self, journal: Journal) -> None:
-        if not self.complete and journal.has_two_states:
-            if not journal.failure:
-                return  # a disk without room for both states takes a part of the new one at each attempt
+        if not journal.failure:
+            if journal.has_two_states:
+                return  # nothing is committed before the new chain is complete, and it may not fit
+            self._attempt_bytes = 0
+        elif not self.complete and journal.has_two_states:
             self._context.log(
                 LOG_ERR,
                 f"Cannot write the cluster's durable state beside this node's old state: {journal.failure}."
@@ -502,6 +511,7 @@ class Writer:
 
     def _retry(self) -> None:
         assert self._journal is not None
+        self._attempt_bytes = 0
         self._journal.retry()
         if self._comparing is not None:
             self.advance()

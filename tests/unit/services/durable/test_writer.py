@@ -7,9 +7,11 @@ import pytest
 from aisexec.journal.journal import Journal
 from aisexec.services.durable.loader import record_of
 from aisexec.services.durable.states import NO_STATE, StateVersion
-from aisexec.services.durable.writer import COMPARE_STEPS, Record, Writer
+from aisexec.services.durable.writer import COMPARE_STEPS, RETRY_AFTER, Record, Writer
 from tests.unit.journal.disk import Owner
 from tests.unit.services.support import view
+
+MEGABYTE = 1 << 20
 
 
 def test_journal_does_not_claim_the_position_of_an_abandoned_view():
@@ -46,3 +48,38 @@ def test_state_in_memory_counts_before_the_view_is_recorded(waits, is_complete):
     writer.changed(50)
     writer.stop()
     assert writer.states == (StateVersion(view(8).number, 50) if is_complete else NO_STATE, old)
+
+
+def test_disk_fails_until_the_whole_state_is_written_again():
+    """A disk with room for a part would otherwise seem to work at each attempt, and admit changes."""
+    context, disk = Mock(nodeid=1), Owner().disk
+    context.machine.pace.step_bytes = 1 << 20
+    service = Mock(is_complete=True, prefix=b"x", compare=lambda: iter(()))
+    service.value_of.return_value = bytes(MEGABYTE)
+    on_disk_changed = Mock()
+    writer = Writer(context, [service], Mock(), on_disk_changed)
+    writer.take_over(Journal(writer.value_of), {}, Record(view(4), 10, complete=True))
+    writer.begin(view(8), 11)
+    next_step, done = context.write_journal.call_args.args
+
+    def attempt(steps):
+        """Let the disk fail after so many steps. Return the pause until the next attempt."""
+        for _ in range(steps):
+            if (step := next_step()) is None:
+                return None
+            disk.carry_out(step)
+            done(None)
+        next_step()
+        done("No space left on device (28)")
+        pause, retry = context.call_later.call_args.args
+        retry()
+        return pause
+
+    assert attempt(10) is None
+    for number in range(10):
+        writer.put(b"x%d" % number, bytes(MEGABYTE))
+    assert attempt(0) == RETRY_AFTER
+    assert attempt(8) > 2 * RETRY_AFTER
+    assert on_disk_changed.call_count == 1
+    assert attempt(30) is None
+    assert (on_disk_changed.call_count, writer.failure) == (2, "")
