@@ -33,6 +33,11 @@ class KeptState(NamedTuple):
         keys, checkpoints, messages = (f"{count} {noun}{'s' * (count != 1)}" for count, noun in counts)
         return f"The cluster keeps the state of {self.node}: {keys}, {checkpoints} and {messages}."
 
+    def forecast(self) -> str:
+        """Like `describe`, for a status that suggests `go-on`."""
+        sentence = self.describe()
+        return sentence if self.node is None else f"After go-on, {sentence[0].lower()}{sentence[1:]}"
+
 
 def format_nodes(nodes: str) -> str:
     """Format the value of AWAITED_KEY for a message."""

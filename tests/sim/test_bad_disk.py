@@ -141,6 +141,10 @@ def test_go_on_loses_nothing_if_the_only_member_loses_power_just_before_a_promot
     plan = FULL + each(time_of_first("on_ready", FULL, 20), "unplug", (3,)) + "25 start 3\n"
     waiting = Run(plan, 30)
     assert (waiting.members, {one.state for one in waiting.health.values()}) == (None, {Health.FAILED})
+    for health in waiting.health.values():
+        assert "Node 3 has lost its durable state" in health.reason
+        assert "After go-on, the cluster keeps the state of 1: 2 keys" in health.reason
+        assert (health.next_step.endswith("aisctl state go-on"), "Bring" in health.next_step) == (True, False)
     run = Run(plan + "30 go-on 2\n" + put(40, 2), 42)
     assert (run.has_served(40), run.keys) == (True, {3})
 

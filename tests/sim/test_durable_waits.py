@@ -78,7 +78,7 @@ def final_state(plan):
 def test_status_says_that_waiting_for_a_new_disk_cannot_help():
     durable = final_state(TWO + NEW_DISK)
     assert "Node 2 has lost its durable state" in durable.reason
-    assert durable.reason.endswith("Waiting cannot help.")
+    assert "Waiting cannot help. After go-on, the cluster keeps the state of 1: " in durable.reason
     assert (durable.next_step.endswith("aisctl state go-on"), durable.may_lose_data) == (True, True)
 
 

@@ -111,16 +111,29 @@ class Agreement:
 
     @property
     def lost(self) -> frozenset[int]:
-        """The awaited nodes that are members, and so no longer have the state for which they are awaited."""
-        return self.awaited.intersection(self.statuses)
+        """The members that no longer have the state for which the ring waits."""
+        if self.awaited or not self.waits or self._absent_voters:
+            return self.awaited.intersection(self.statuses)
+        # Every node has some view, but a member of the newest one lost power before its disk had that state.
+        replicas = {nodeid: status.replica for nodeid, status in self.statuses.items()}
+        views = [replica.view for replica in replicas.values() if replica.view is not None]
+        newest = max(views, key=lambda view: view.number, default=None)
+        if newest is None:
+            return NO_NODES
+        members = newest.members.intersection(replicas)
+        behind = frozenset(nodeid for nodeid in members if replicas[nodeid].view != newest)
+        return behind or frozenset(nodeid for nodeid in members if not replicas[nodeid].complete)
+
+    @property
+    def _absent_voters(self) -> frozenset[int]:
+        return NO_NODES.union(*(voter_set.nodes for voter_set in self._configured)) - self.present
 
     @property
     def may_return(self) -> frozenset[int]:
         """The nodes whose return may end the wait. Any voter's disk can stand in for one that is lost."""
         candidates = self.awaited
         if self.lost:
-            voters = NO_NODES.union(*(voter_set.nodes for voter_set in self._configured))
-            candidates = candidates.union(voters - self.present)
+            candidates |= self._absent_voters
         return candidates.difference(self.statuses)
 
     @property

@@ -20,6 +20,7 @@ from aisexec_ipc.state_keys import (
     LOST_KEY,
     OTHERS,
 )
+from aisexec_ipc.status.advice import Advice
 from aisexec_ipc.status.durable import SECOND_DISK, KeptState, format_given_up, format_nodes
 
 
@@ -32,6 +33,7 @@ class Reporter:
         self._last_warning = ""
         self.wait = "", ""
         """The arguments of `describe_wait` that go with AWAITED_KEY. Both are empty if nothing is awaited."""
+        self._kept = KeptState()
 
     def start(self, *, is_loading: bool) -> None:
         """Create the keys."""
@@ -72,14 +74,14 @@ class Reporter:
         awaited = _awaited(agreement)
         lost = _listed(agreement.lost) if awaited else ""
         loaders = self._awaited_loaders(agreement)
-        kept = json.dumps(self._kept_state(agreement)._asdict()) if awaited or loaders else ""
-        self._publish(KEPT_KEY, kept)
+        self._kept = self._kept_state(agreement) if awaited or loaders else KeptState()
+        self._publish(KEPT_KEY, json.dumps(self._kept._asdict()) if awaited or loaders else "")
         self._publish(LOST_KEY, lost)
         self._publish(AWAITED_KEY, awaited)
         may_return = "" if awaited == lost else awaited
         self.wait = may_return, lost
         if awaited:
-            reason, advice = self._ledger.explain.describe_durable_wait(*self.wait)
+            reason, advice = self.describe_wait(*self.wait)
             warning = f"{reason} {advice.text}"
         elif agreement.unconfigured and agreement.wanted:
             nodes = format_nodes(_listed(agreement.unconfigured))
@@ -97,6 +99,11 @@ class Reporter:
             self._context.log(LOG_NOTICE, "Durable state is available again")
         if warning or agreement.view is not None:
             self._last_warning = warning
+
+    def describe_wait(self, absent: str, lost: str) -> tuple[str, Advice]:
+        """Return why durable state waits, and what to do. If only `go-on` can help, say what it keeps."""
+        reason, advice = self._ledger.explain.describe_durable_wait(absent, lost)
+        return (reason if absent else f"{reason} {self._kept.forecast()}"), advice
 
     def _awaited_loaders(self, agreement: Agreement) -> frozenset[int]:
         """Return the members for whose journals a quorate ring waits."""

@@ -297,7 +297,7 @@ class Observer:
             is_open=is_open,
             lost=lost,
             others=[view.names[nodeid] for nodeid in sorted(failing)],
-            describe=self._ledger.explain.describe_durable_wait,
+            describe=durable.reporter.describe_wait,
         )
 
     def _warnings(self, view: View) -> Iterator[str]:
