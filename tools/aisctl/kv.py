@@ -15,6 +15,7 @@ import click
 import libais
 from aisexec_ipc import kv as wire
 from aisexec_tools.aisctl import output
+from aisexec_tools.common.health import with_durable_fault
 from libais import kv
 from libais.errors import AccessError, CsException, LibraryError, TimedOutError, TryAgainError
 
@@ -53,9 +54,9 @@ def _reporting_failures() -> Iterator[None]:
     try:
         yield
     except kv.OutcomeUnknownError as error:
-        raise output.CommandError(str(error), details={"outcome_unknown": True}) from None
+        raise output.CommandError(with_durable_fault(str(error)), details={"outcome_unknown": True}) from None
     except (TryAgainError, TimedOutError) as error:
-        raise output.CommandError(str(error), output.TEMPORARY) from None
+        raise output.CommandError(with_durable_fault(str(error)), output.TEMPORARY) from None
     except (LibraryError, AccessError):
         raise
     except CsException as error:

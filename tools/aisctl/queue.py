@@ -9,12 +9,14 @@ from typing import Any
 
 import click
 
+import libais
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.entities import require_quorum
 from aisexec_tools.common import queues
+from aisexec_tools.common.health import with_durable_fault
 from libais import msg
 from libais._common.sa_types import decode
-from libais.errors import NoQuorumError, NotExistError, TryAgainError
+from libais.errors import NoQuorumError, NotExistError, TimedOutError, TryAgainError
 
 
 @contextmanager
@@ -31,7 +33,10 @@ def _connect(name: str = "") -> Iterator[msg.Handle]:
         raise
     except TryAgainError:
         text = "the queues cannot be used now; `aisctl status` shows what the cluster is waiting for"
-        raise output.CommandError(text, output.TEMPORARY) from None
+        raise output.CommandError(with_durable_fault(text), output.TEMPORARY) from None
+    except TimedOutError:
+        text = "the cluster has not confirmed the command in time; it may still take effect"
+        raise output.CommandError(with_durable_fault(text), details={"outcome_unknown": True}) from None
 
 
 @click.command()
@@ -117,7 +122,8 @@ def purge(name: str) -> None:
     """Delete all messages in a queue. This loses data."""
     with _connect(name) as messages:
         _confirm(messages, name, "Delete them?")
-        dropped = messages.purge(name)
+        with libais.timeout(queues.CHANGE_TIMEOUT):
+            dropped = messages.purge(name)
     output.result({"name": name, "dropped": dropped}, f"Messages deleted: {dropped}.")
 
 
@@ -131,7 +137,8 @@ def remove(name: str) -> None:
     with _connect(name) as messages:
         try:
             _confirm(messages, name, "Remove the queue?")
-            messages.unlink(name)
+            with libais.timeout(queues.CHANGE_TIMEOUT):
+                messages.unlink(name)
         except NotExistError:
             require_quorum()
             output.warn(f"there is no queue {name!r}")

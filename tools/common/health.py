@@ -78,16 +78,29 @@ def read_health(amf: amf_admin.Handle | None = None, *, services: bool = True) -
         ) from None
 
 
-def with_stall(message: str) -> str:
-    """Return a command's error message, with the reason and the next step if delivery is stalled."""
+def _health_for_error() -> ClusterHealth | None:
     try:
         with Deadline(STALL_QUERY_TIMEOUT):
-            stall = read_health(services=False).stall
+            return read_health(services=False)
     except (HealthUnavailable, Expired):
-        return message
+        return None
+
+
+def with_stall(message: str) -> str:
+    """Return a command's error message, with the reason and the next step if delivery is stalled."""
+    health = _health_for_error()
+    stall = None if health is None else health.stall
     if stall is None or stall.reason in message:
         return message
     return f"{message}\n{stall.reason}\nNext step: {stall.next_step}"
+
+
+def with_durable_fault(message: str) -> str:
+    """Return the message for a refused or unconfirmed change, with the reason if durable state has failed."""
+    health = _health_for_error()
+    if health is None or health.stall is not None or health.durable.state is not Health.FAILED:
+        return message
+    return f"{message}\n{health.durable.reason}\nNext step: {health.durable.next_step}"
 
 
 def is_refusal(error: CsException) -> bool:

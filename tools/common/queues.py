@@ -10,6 +10,9 @@ from libais import msg
 CONNECT_TIMEOUT = 10.0
 """Seconds to wait for a daemon that is still starting."""
 
+CHANGE_TIMEOUT = 30.0
+"""Seconds to wait until a purge or a removal is confirmed."""
+
 SHOWN_BYTES = 60
 """Bytes of each message's data that `show` prints."""
 

@@ -11,11 +11,13 @@ import os
 import sys
 from collections.abc import Sequence
 
+import libais
 from aisexec.version import VERSION
-from aisexec_tools.common.queues import CONNECT_TIMEOUT, list_groups, list_queues, show
+from aisexec_tools.common.health import with_durable_fault
+from aisexec_tools.common.queues import CHANGE_TIMEOUT, CONNECT_TIMEOUT, list_groups, list_queues, show
 from aisexec_tools.common.running import advice
 from libais import msg
-from libais.errors import CsException, NotExistError
+from libais.errors import CsException, NotExistError, TimedOutError, TryAgainError
 
 OK, FAILED = 0, 1
 
@@ -43,15 +45,19 @@ def main(arguments: Sequence[str] | None = None) -> int:
             if parsed.action == "show":
                 show(messages, parsed.name)
             elif parsed.action == "purge":
-                print(f"{messages.purge(parsed.name)} messages dropped")
+                with libais.timeout(CHANGE_TIMEOUT):
+                    print(f"{messages.purge(parsed.name)} messages dropped")
             elif parsed.action == "unlink":
-                messages.unlink(parsed.name)
+                with libais.timeout(CHANGE_TIMEOUT):
+                    messages.unlink(parsed.name)
             else:
                 list_queues(messages)
                 list_groups(messages)
             return OK
     except NotExistError:
         print(f"aisexec-msg: there is no queue {parsed.name!r}", file=sys.stderr)
+    except (TryAgainError, TimedOutError) as error:
+        print(f"aisexec-msg: {with_durable_fault(str(error))}", file=sys.stderr)
     except CsException as error:
         print(f"aisexec-msg: {error}{advice(VERSION)}", file=sys.stderr)
     except BrokenPipeError:

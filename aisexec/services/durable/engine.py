@@ -27,6 +27,7 @@ from aisexec.services.base.machine import Writes
 from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import Context, Message, Service
+from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.votequorum.view import KEYS as VOTER_KEYS
 from aisexec.services.durable import codec
 from aisexec.services.durable.agreement import Agreement
@@ -49,6 +50,9 @@ from aisexec_ipc.state_keys import COPYING, FORCE_RESUME_KEY, LOADING, WAITING_T
 REPLY_INTERVAL: Final = 1.0
 """The seconds for which a non-member waits for the members' disks before it sends READY, and between tries.
 """
+
+COMMIT_TIMEOUT: Final = 20.0
+"""The seconds for which a change that has been applied waits for its commit while too few disks work."""
 
 _Content = TypeVar("_Content")
 
@@ -94,6 +98,8 @@ class Durable(Service):
         """The last ring in which `_send_ready` has started a test write, which syncs the ring's number."""
         self._hang = ""
         """A description of the journal's write that hangs, if there is one."""
+        self._commit_alarm: Alarm | None = None
+        """Runs while `_lacks_disks` is True."""
         self.reporter = Reporter(context, ledger)
         self._writable_until = 0.0
         self._resumed_at = 0.0
@@ -581,8 +587,30 @@ class Durable(Service):
             for owner in self._present_owners:
                 owner.on_resumed()
 
+    @property
+    def _lacks_disks(self) -> bool:
+        """True if there is a view, but too many disks fail to commit a change in it."""
+        return self.is_writable and bool(self.failing) and not self._agreement.has_disk_quorum
+
+    def _watch_commits(self) -> None:
+        """New changes are refused while too few disks work. Bound the wait of those that came earlier."""
+        if self._lacks_disks:
+            if self._commit_alarm is None:
+                self._commit_alarm = self.context.call_later(COMMIT_TIMEOUT, self._on_commit_overdue)
+        elif self._commit_alarm is not None:
+            self._commit_alarm.cancel()
+            self._commit_alarm = None
+
+    def _on_commit_overdue(self) -> None:
+        self._commit_alarm = None
+        if self._synchronised and self._lacks_disks:
+            for owner in self._present_owners:
+                owner.on_commit_overdue()
+        self._watch_commits()
+
     def _report(self) -> None:
         """Publish and log why durable state is unavailable, or that it is available again."""
+        self._watch_commits()
         if self._ledger.decision.is_deciding or self._status_in_flight:
             return  # the ledger's decision may make the wait unnecessary
         self._publish_catching_up()

@@ -88,3 +88,6 @@ class Owner(Protocol):
 
     def on_committed(self) -> None:
         """Called when more changes have been committed."""
+
+    def on_commit_overdue(self) -> None:
+        """Answer the changes that wait for a commit with TIMEOUT, because too few disks work."""

@@ -608,6 +608,9 @@ class KeyValue(KeyValueSocket):
                 have = HAVE.pack(*store.stamp, store.history.compacted) + REVISION.pack(store.revision)
                 self._outbox.submit(messages.pack(Function.HAVE, self._ring_seq, have))
 
+    def on_commit_overdue(self) -> None:
+        """Do nothing: each call of the store has a timeout of its own."""
+
     def on_committed(self) -> None:
         if self._has_store:
             self._clients.release(self._durable.stored)

@@ -84,6 +84,7 @@ OPEN_FLAGS = int(
 )
 
 _ASYNC = frozenset({MsgRequest.QUEUE_OPEN_ASYNC, MsgRequest.SEND_ASYNC, MsgRequest.REPLY_ASYNC})
+_OPENING = frozenset({MsgRequest.QUEUE_OPEN, MsgRequest.QUEUE_OPEN_ASYNC})
 _SENDING = frozenset({MsgRequest.SEND, MsgRequest.SEND_ASYNC})
 _REPLIES = frozenset({MsgRequest.REPLY, MsgRequest.REPLY_ASYNC})
 _NAMED: Mapping[MsgRequest, Callable[[bytes], Operation]] = {
@@ -267,6 +268,12 @@ class Requests:
             self._send_result(pending, error, number)
             self._finish_async(pending)
 
+    def time_out(self, serial: int) -> None:
+        """Answer an operation whose commit is overdue. An open waits on, since it has taken the queue."""
+        pending = self._pending.get(serial)
+        if pending is not None and pending.request not in _OPENING:
+            self.done(serial, CsError.TIMEOUT)
+
     def release_delayed_results(self) -> None:
         """Send the delayed results, now that all members have all messages."""
         delayed, self._delayed = self._delayed, []
@@ -403,8 +410,17 @@ class Requests:
     def _on_named(self, conn: Connection, message: bytes) -> None:
         """Handle a request whose only argument is a name: unlink, purge or group delete."""
         request = MSG_NAME_REQUEST.unpack(message)
-        operation = _NAMED[MsgRequest(request.id)]
-        self.submit(operation(requested_name(request.name)), Pending(conn, request.id))
+        name = requested_name(request.name)
+        queue = None if request.id == MsgRequest.GROUP_DELETE else self._table.names.get(name)
+        self._submit_change(queue, _NAMED[MsgRequest(request.id)](name), Pending(conn, request.id))
+
+    def _submit_change(self, queue: Queue | None, operation: Operation, pending: Pending) -> None:
+        """Submit an operation that changes a queue, or refuse it if the disks could not commit it."""
+        error = self._check_durable() if queue is not None and queue.durable else CsError.OK
+        if error is CsError.OK:
+            self.submit(operation, pending)
+        else:
+            self._answer(pending.conn, pending.request, error)
 
     def _on_retention_time_set(self, conn: Connection, message: bytes) -> None:
         request = MSG_RETENTION_REQUEST.unpack(message)
@@ -413,7 +429,9 @@ class Requests:
             error = CsError.BAD_HANDLE if opened is None else CsError.INVALID_PARAM
             self._answer(conn, request.id, error)
             return
-        self.submit(SetRetention(opened.serial, request.retention_time), Pending(conn, request.id))
+        queue = self._table.opened.get(Key(self._context.nodeid, opened.serial))
+        operation = SetRetention(opened.serial, request.retention_time)
+        self._submit_change(queue, operation, Pending(conn, request.id))
 
     def _on_thresholds_set(self, conn: Connection, message: bytes) -> None:
         request = MSG_THRESHOLDS_REQUEST.unpack(message)
@@ -427,8 +445,8 @@ class Requests:
         ):
             self._answer(conn, request.id, CsError.INVALID_PARAM)
         else:
-            open_serial = conn.opens[request.queue].serial
-            self.submit(SetThresholds(open_serial, request.thresholds), Pending(conn, request.id))
+            operation = SetThresholds(conn.opens[request.queue].serial, request.thresholds)
+            self._submit_change(reader.queue, operation, Pending(conn, request.id))
 
     def _on_thresholds_get(self, conn: Connection, message: bytes) -> None:
         request = MSG_QUEUE_REQUEST.unpack(message)
@@ -596,6 +614,8 @@ class Requests:
         reader, until = self._reader(conn, number), self._context.now + timeout / SECOND
         if reader is None:
             self._answer_get(conn, CsError.BAD_HANDLE)
+        elif self.reading.removes_first and self._cannot_remove(reader):
+            self._answer_get(conn, CsError.TRY_AGAIN)
         elif self.reading.take(reader, conn.client.id, room, until):
             pass
         elif timeout <= 0 and not self.reading.is_blocked(reader):  # a library retries a direct TRY_AGAIN
@@ -604,6 +624,11 @@ class Requests:
             self._answer_get(conn, CsError.NO_RESOURCES)
         else:
             self.reading.wait(reader, conn.client.id, room, until)
+
+    def _cannot_remove(self, reader: Reader) -> bool:
+        """Return True if only a lack of working disks would keep a removal from being committed."""
+        is_served = reader.queue.durable and not self.reading.is_blocked(reader)
+        return is_served and self._check_durable() is not CsError.OK
 
     def _on_get_many(self, conn: Connection, message: bytes) -> None:
         request, _, number, most = _get_many_head(message)
