@@ -130,6 +130,8 @@ def _messages() -> list[bytes]:
             b"".join(map(codec.pack_entry, snapshot(table, 5.0))),
         ),
         codec.pack_contents(messages.Contents(4, [messages.Content(Key(2, 9), 1, 0, stored)])),
+        codec.pack_delay_status(messages.DelayStatus(4, True, True, 1)),
+        codec.pack_delays(4, messages.DelaysEntry(Key(2, 9), messages.DELAY.pack(bytes(12), 5))),
         pack(15, 5, messages.GroupRemove(b"g", b"q", 0)),
         pack(16, 5, messages.GroupDelete(b"g")),
         pack(17, 5, messages.SetRetention(9, 10**9)),

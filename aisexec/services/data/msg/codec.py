@@ -56,6 +56,8 @@ class Function(IntEnum):
     CONTENTS = 17
     BLOCKS = 23
     SUPPLIED = 24
+    DELAY_STATUS = 25
+    DELAYS = 26
 
 
 def _header(function: Function, size: int) -> ExecHeader:
@@ -312,7 +314,10 @@ def _contents(message: bytes) -> Iterator[m.Content]:
         at += head.size
 
 
-# SUPPLIED and BLOCKS. Both begin as CONTENTS does.
+# SUPPLIED, BLOCKS, DELAY_STATUS and DELAYS. All begin as CONTENTS does.
+
+_DELAY_STATUS = struct.Struct("<??Q")
+DELAY_STATUS_SIZE: Final = MSG_CONTENTS.size + _DELAY_STATUS.size
 
 
 def _pack_for_ring(function: Function, ring_seq: int, body: bytes) -> bytes:
@@ -335,6 +340,25 @@ def unpack_block_list(message: bytes) -> m.BlockList:
     """Decode a BLOCKS message. A damaged id matches no block, so that its messages are listed singly."""
     body = message[MSG_CONTENTS.size :]
     return m.BlockList(MSG_CONTENTS.unpack(message).ring_seq, body[:1] != b"\0", _block_ids(body[1:]))
+
+
+def pack_delay_status(status: m.DelayStatus) -> bytes:
+    return _pack_for_ring(Function.DELAY_STATUS, status.ring_seq, _DELAY_STATUS.pack(*status[1:]))
+
+
+def unpack_delay_status(message: bytes) -> m.DelayStatus:
+    fields = _DELAY_STATUS.unpack_from(message, MSG_CONTENTS.size)
+    return m.DelayStatus(MSG_CONTENTS.unpack(message).ring_seq, *fields)
+
+
+def pack_delays(ring_seq: int, entry: m.DelaysEntry | m.EndEntry) -> bytes:
+    """Encode a part of the transfer of delays. An EndEntry is the last part."""
+    return _pack_for_ring(Function.DELAYS, ring_seq, pack_entry(entry))
+
+
+def unpack_delays(message: bytes) -> tuple[int, Iterator[m.Entry]]:
+    """Return the ring and the entries of a DELAYS message. The entries are decoded and checked lazily."""
+    return MSG_CONTENTS.unpack(message).ring_seq, unpack_entries(message[MSG_CONTENTS.size :])
 
 
 def _block_ids(packed: bytes) -> list[bytes]:

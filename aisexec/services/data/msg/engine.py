@@ -10,6 +10,7 @@ docs/protocol/services.md describes the protocol. The modules are:
     sync, snapshot, partitions, incarnations        the state exchange after a membership change
     blocks                                          the search for messages that all members have
     merge, merge_messages, merge_delays, transfer   the merge rules, and the transfer of missing contents
+    delay_transfer                                  the transfer of the remaining delays of durable jobs
     expiry                                          retention times of closed queues
     persistence, records, written, rollback         durable queues
     work                                            work queues, whose messages are acknowledged
@@ -32,6 +33,7 @@ from aisexec.services.data.evt.engine import Evt
 from aisexec.services.data.msg import codec
 from aisexec.services.data.msg.capacity import Capacity
 from aisexec.services.data.msg.codec import Function
+from aisexec.services.data.msg.delay_transfer import DelayTransfer
 from aisexec.services.data.msg.expiry import Expiry
 from aisexec.services.data.msg.limits import MSG_UNSENT_BYTES_MAX, MSG_UNSENT_MAX, read_limits
 from aisexec.services.data.msg.messages import SERVICE, Complete, Epoch, Expire
@@ -88,7 +90,10 @@ class Msg(Service):
         self._expiry = Expiry(context, table, self._submit_expiry)
         self._transfer = Transfer(context, table)
         capacity = Capacity(context, publisher)
-        self.work = work = Replica(context, table, self._outbox, self._transfer, self._persistence)
+        self._times = times = DelayTransfer(context, table, self._transfer, self._persistence)
+        work = Replica(context, table, self._outbox, self._transfer, self._persistence, times.waker)
+        self.work = work
+        times.on_may_wake = work.delays.resume
         self._work_calls = WorkRequests(context, table, self._outbox, calls, work)
         self._operations = Operations(context, table, calls, self._expiry, self._transfer, capacity, work)
         self._mode = Mode.SYNCHRONISING
@@ -107,6 +112,7 @@ class Msg(Service):
         """Resume the readers and workers of durable queues."""
         self.calls.reading.serve_all()
         self.work.dispatch_all()
+        self._times.resume()
         self.work.delays.resume()
         self._work_calls.workers.resume()
 
@@ -130,6 +136,7 @@ class Msg(Service):
             own = lacking.get(self.context.nodeid)
             receivers = {nodeid for nodeid, partition in lacking.items() if partition != own}
             yield Replicas("queues", self.context.members_with(SERVICE) - receivers, receivers)
+            yield from self._times.replicas()
 
     def counters(self) -> Mapping[str, int]:
         table, calls, workers = self.table, self.calls, self._work_calls.workers
@@ -198,6 +205,8 @@ class Msg(Service):
         handlers[Function.TAKEN] = Message(self._on_taken, codec.MSG_TAKEN.size)
         handlers[Function.CONTENTS] = Message(self._on_contents, codec.MSG_CONTENTS.size)
         handlers[Function.SUPPLIED] = Message(self._on_supplied, codec.MSG_CONTENTS.size)
+        handlers[Function.DELAY_STATUS] = Message(self._times.on_status, codec.DELAY_STATUS_SIZE)
+        handlers[Function.DELAYS] = Message(self._times.on_delays, codec.MSG_CONTENTS.size)
         handlers[Function.BLOCKS] = Message(self._on_block_list, codec.MSG_CONTENTS.size)
         handlers[Function.STATE] = Message(self._on_state, STATE_HEAD.size)
         for function in work_messages.Function:
@@ -277,6 +286,7 @@ class Msg(Service):
 
     def on_configuration(self, change: Configuration) -> None:
         self.table.synchronised = False
+        self._times.on_ring_ended()
         self.work.on_configuration(transitional=change.transitional)
         self._work_calls.workers.on_ring_ended()
         if self._persistence is not None:
@@ -326,6 +336,7 @@ class Msg(Service):
         self._synchronised_ring = self._sync.ring_seq
         self.calls.reading.epoch = Epoch(self._sync.ring_seq, 0)
         self._mode = Mode.ACTIVATED
+        self._times.on_activated(self._sync.ring_seq)
         self.work.on_activated(self._sync.ring_seq)
         self._expiry.present = present
         if ranges := table.incarnations.get(context.nodeid):
@@ -338,6 +349,7 @@ class Msg(Service):
         """Resume serving clients if quorum allows, and start sending message contents that others lack."""
         self.table.synchronised = True
         self._expiry.watch_all()
+        self._times.report()
         self.on_quorum_changed()
         self._transfer.start(self._to_send, self._sync.ring_seq)
 

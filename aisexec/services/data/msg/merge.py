@@ -31,7 +31,7 @@ from aisexec.services.data.msg.blocks import Blocks
 from aisexec.services.data.msg.groups import Group
 from aisexec.services.data.msg.incarnations import united
 from aisexec.services.data.msg.merge_delays import merge_delays
-from aisexec.services.data.msg.merge_messages import MessageMerge
+from aisexec.services.data.msg.merge_messages import MessageMerge, Rules
 from aisexec.services.data.msg.messages import GroupEntry
 from aisexec.services.data.msg.partitions import Partition, resolve_durable_queues, unions
 from aisexec.services.data.msg.queue import Opener, Queue
@@ -45,7 +45,13 @@ class Merger:
     """Computes the merge of all partitions' queues. Run `steps` to the end, and then call `install`."""
 
     def __init__(
-        self, partitions: Iterable[Partition], table: Table, here: int, now: float, blocks: Blocks
+        self,
+        partitions: Iterable[Partition],
+        table: Table,
+        here: int,
+        now: float,
+        blocks: Blocks,
+        rules: Rules,
     ) -> None:
         """Prepare a merge into this node's `table`. `here` is this node's id, `now` the monotonic time."""
         self._partitions = sorted(partitions, key=_precedence)
@@ -54,11 +60,14 @@ class Merger:
             partition.follow(known_as)
         self._table = table
         self._now = now
+        self._rules = rules
         self._own = next(partition for partition in self._partitions if here in partition.members)
         self.is_authoritative = self._own.is_authoritative
         """True if this node's durable queues are up to date, so that the merge uses them."""
         self._queues, self._moved = one_for_each_name(_surviving_queues(self._partitions, now))
-        self._messages = MessageMerge(self._partitions, self._own, here, table.queues, known_as, blocks)
+        self._messages = MessageMerge(
+            self._partitions, self._own, here, table.queues, known_as, blocks, rules
+        )
 
     @property
     def to_send(self) -> Sequence[Missing]:
@@ -82,9 +91,27 @@ class Merger:
 
     def steps(self) -> Iterator[None]:
         """Merge the messages, in steps that are short enough not to hold up the token."""
-        yield from self._messages.merge(self._queues, self._moved)
-        reused = self._messages.reused_delayed
-        yield from merge_delays(self._partitions, self._own, self._queues.values(), reused, self._now)
+        messages = self._messages
+        yield from messages.merge(self._queues, self._moved)
+        timed = [
+            queue
+            for queue in self._queues.values()
+            if not (queue.durable and self._rules.defers_delays) or queue.key in messages.with_volatile_delays
+        ]
+        reused, deferred = messages.reused_delayed, messages.deferred
+        yield from merge_delays(self._partitions, self._own, timed, reused, deferred, self._now)
+
+    def _keep_times(self) -> None:
+        """Keep this node's times of durable jobs if they are up to date. The others follow the merge."""
+        sources = [partition for partition in self._partitions if partition.is_authoritative]
+        is_newest = self.is_authoritative and all(source.moves <= self._own.moves for source in sources)
+        for queue in self._queues.values():
+            queue.has_times = not queue.durable
+        for key, old in self._table.queues.items() if is_newest else ():
+            if old.durable and (merged := self._queues.get(self._moved.get(key, key))) is not None:
+                old.due.update(merged.due)
+                merged.due = old.due
+                merged.has_times = old.has_times
 
     def was_read(self, queue: Key, stored: bytes, removal: Key) -> bool:
         """Return True if a client in another partition may also have read this message.
@@ -109,6 +136,8 @@ class Merger:
         partitions = self._partitions
         table = self._table
         groups = _groups(partitions, self._queues, self._moved)
+        if self._rules.defers_delays:
+            self._keep_times()
         table.replace(self._queues.values(), groups, _awaited_replies(partitions))
 
         version_vector = united(partition.incarnations for partition in partitions)

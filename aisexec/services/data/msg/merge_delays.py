@@ -2,6 +2,8 @@
 
 Monotonic clocks cannot be compared, so a snapshot has the time that is left. Each node counts it from a
 moment after it has received the snapshot. A merge can therefore lengthen a delay, but cannot shorten it.
+
+The times of durable jobs normally follow the merge instead (see `delay_transfer`).
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ from aisexec_ipc.layouts.msg_work import DELAY_MAX
 _IDENT_OF_HEAD: Final = struct.Struct(f"{IDENT_SIZE}s{HEAD_SIZE - IDENT_SIZE}x")
 
 
-def _runs(items: MessageList) -> Iterator[tuple[int, list[bytes]]]:
+def ident_runs(items: MessageList) -> Iterator[tuple[int, list[bytes]]]:
     """Yield the first index and the identities of each run of jobs that one step handles.
 
     All services wait for the merge, so the code below avoids a function call for each job.
@@ -37,14 +39,16 @@ def _runs(items: MessageList) -> Iterator[tuple[int, list[bytes]]]:
         )
 
 
-def delay_entries(table: Table, now: float) -> Iterator[m.Entry]:
+def delay_entries(table: Table, now: float, *, with_durable: bool) -> Iterator[m.Entry]:
     """Yield the snapshot entries about a table's delayed jobs."""
     if table.moves != Moves():
         yield m.MovesEntry(*table.moves)
     for queue in table.queues.values():
+        if queue.durable and not with_durable:
+            continue
         area = queue.areas[DELAYED]
         for items in (MessageList(area.lost), area.messages) if queue.is_work_queue else ():
-            for start, idents in _runs(items):
+            for start, idents in ident_runs(items):
                 if chunk := _packed_delays(queue, idents, items.between(start, start + len(idents)), now):
                     yield m.DelaysEntry(queue.key, chunk)
 
@@ -60,12 +64,18 @@ def _packed_delays(queue: Queue, idents: list[bytes], items: list[bytes], now: f
 
 
 def merge_delays(
-    partitions: Sequence[Partition], own: Partition, queues: Iterable[Queue], reused: set[bytes], now: float
+    partitions: Sequence[Partition],
+    own: Partition,
+    queues: Iterable[Queue],
+    reused: set[bytes],
+    deferred: set[bytes],
+    now: float,
 ) -> Iterator[None]:
     """Set the times at which the delayed jobs of the merged queues are due, in short steps.
 
     The partitions count in the order in which `MessageMerge` has placed their jobs. `reused` are the local
-    copies that it took without comparing them, and that may date from before their delay.
+    copies that it took without comparing them, and that may date from before their delay. `deferred` are the
+    identities of the jobs whose time follows the merge, so that any time in a snapshot is an outdated one.
     """
     reused_idents, unseen = set[bytes](), iter(reused)
     while some := list(islice(unseen, MSG_HEADS_MAX)):
@@ -86,11 +96,11 @@ def merge_delays(
     for queue in queues if remaining else ():
         area = queue.areas[DELAYED]
         for items in (area.messages, MessageList(area.lost)) if queue.is_work_queue else ():
-            for start, idents in _runs(items):
+            for start, idents in ident_runs(items):
                 for index, (ident, left) in enumerate(
                     zip(idents, map(remaining.get, idents), strict=True), start
                 ):
-                    if left is not None:
+                    if left is not None and ident not in deferred:
                         capped = left if left < DELAY_MAX else DELAY_MAX
                         queue.due[ident] = now + capped / 1000
                         if ident in outdated and items[index] in reused:

@@ -4,7 +4,8 @@ A message survives unless a partition that has the message's queue has removed t
 ordered by partition, and keep their order within each partition. A job may be listed in different places, so
 for work queues the partition that has last delayed, woken or requeued a job comes first.
 
-A block that every member has survives as a whole, so only the other messages are looked at singly.
+A block that every member has survives as a whole, and so does a durable queue of which only one partition
+has a copy that counts. Only the other messages are looked at singly.
 
 The work is done in small steps (generators), so that it never delays the token.
 """
@@ -12,6 +13,7 @@ The work is done in small steps (generators), so that it never delays the token.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from aisexec.services.base.serials import Key
 from aisexec.services.data.msg._message_list import MessageList, split_heads
@@ -21,6 +23,7 @@ from aisexec.services.data.msg.items import (
     COPY,
     HEAD,
     IDENT,
+    IDENT_SIZE,
     SIZE,
     cut,
     head_of,
@@ -29,6 +32,15 @@ from aisexec.services.data.msg.partitions import Chunk, Partition, ident_of
 from aisexec.services.data.msg.queue import DELAYED, Area, Queue
 from aisexec.services.data.msg.table import Moves
 from aisexec.services.data.msg.transfer import Missing
+
+
+class Rules(NamedTuple):
+    """The merge rules that depend on the ring. Release 1.12.0 has neither."""
+
+    merges_whole: bool = False
+    """True if a durable queue can survive as a whole although other queues are merged message by message."""
+    defers_delays: bool = False
+    """True if the snapshots lack the remaining delays of durable jobs."""
 
 
 class MessageMerge:
@@ -42,6 +54,7 @@ class MessageMerge:
         before: Mapping[Key, Queue],
         known_as: Mapping[Key, Key],
         blocks: Blocks,
+        rules: Rules,
     ) -> None:
         """Prepare the merge. `before` holds this node's queues from before the merge.
 
@@ -54,6 +67,9 @@ class MessageMerge:
         self._before = before
         self._known_as = known_as
         self._blocks = blocks
+        self._rules = rules
+        self._whole: set[Key] = set()
+        """The durable queues that survive as a whole."""
         self._placed_blocks: set[bytes] = set()
         self._contents: dict[bytes, bytes] = {}
         """The complete messages on this node outside the shared blocks, by identity."""
@@ -66,9 +82,21 @@ class MessageMerge:
         """The nodes that must send contents of each work queue, by its name."""
         self.reused_delayed: set[bytes] = set()
         """This node's copies of delayed jobs that another partition may have delayed differently."""
+        self.deferred: set[bytes] = set()
+        """The durable delayed jobs, by identity, of which an outdated partition has a volatile copy."""
+        self.with_volatile_delays: set[Key] = set()
+        """The merged queues that get delayed jobs from a queue that was not durable."""
 
     def merge(self, queues: Mapping[Key, Queue], moved: Mapping[Key, Key]) -> Iterator[None]:
         """Fill `queues` with the surviving messages. `moved` maps absorbed queues to their successors."""
+        self.with_volatile_delays = {
+            moved.get(key, key)
+            for partition in self._partitions
+            for key, priority in partition.messages
+            if priority == DELAYED and not partition.is_durable(key)
+        }
+        if self._rules.merges_whole:
+            yield from self._add_durable(queues, moved)
         holders = [partition for partition in self._partitions if partition.messages]
         if len(holders) > 1 or any(
             self._readers(holder, key) for holder in holders for key, _ in holder.messages
@@ -92,17 +120,41 @@ class MessageMerge:
                 yield
             return
         for partition in holders:
-            self.lacking.update(
-                index for index, other in enumerate(self._partitions) if other is not partition
-            )
-            for (key, priority), chunks in partition.messages.items():
-                queue = queues.get(moved.get(key, key))
-                if queue is None:
-                    continue
-                if partition is not self._own:
-                    yield from self._add_placeholders(partition, chunks, queue, priority)
-                elif key in self._before:  # may be missing only if a frame was corrupted
-                    yield from self._keep(key, queue, priority)
+            yield from self._add_whole(partition, partition.messages, queues, moved)
+
+    def _add_durable(self, queues: Mapping[Key, Queue], moved: Mapping[Key, Key]) -> Iterator[None]:
+        """Add the durable queues in which only one partition has a say, and take them out of its snapshot."""
+        sources = [partition for partition in self._partitions if partition.is_authoritative]
+        if len(sources) != 1:
+            return
+        (source,) = sources
+        self._whole = {
+            key
+            for key in source.queues
+            if source.is_durable(key) and not self._readers(source, key)
+            if moved.get(key, key) not in self.with_volatile_delays
+        }
+        areas = {area: source.messages.pop(area) for area in list(source.messages) if area[0] in self._whole}
+        if areas:
+            yield from self._add_whole(source, areas, queues, moved)
+
+    def _add_whole(
+        self,
+        partition: Partition,
+        areas: Mapping[tuple[Key, int], Sequence[Chunk]],
+        queues: Mapping[Key, Queue],
+        moved: Mapping[Key, Key],
+    ) -> Iterator[None]:
+        """Add messages of which no other partition has a copy that counts."""
+        self.lacking.update(index for index, other in enumerate(self._partitions) if other is not partition)
+        for (key, priority), chunks in areas.items():
+            queue = queues.get(moved.get(key, key))
+            if queue is None:
+                continue
+            if partition is not self._own:
+                yield from self._add_placeholders(partition, chunks, queue, priority)
+            elif key in self._before:  # may be missing only if a frame was corrupted
+                yield from self._keep(key, queue, priority)
 
     def _readers(self, partition: Partition, queue: Key) -> list[Partition]:
         """Return the other partitions that still have `queue`, and so may have read messages from it."""
@@ -121,6 +173,8 @@ class MessageMerge:
 
     def _index_local(self) -> Iterator[None]:
         for before, queue in self._before.items():
+            if before in self._whole:
+                continue
             key = self._known_as.get(before, before)
             for priority, area in enumerate(queue.areas):
                 for run in self._blocks.runs(before, priority, area) if area.messages else ():
@@ -180,6 +234,10 @@ class MessageMerge:
         """Append a partition's messages, except duplicates and those that another partition has removed."""
         area, readers, positions = queue.areas[priority], self._readers(partition, key), list[int]()
         name = self._known_as.get(key, key)
+        # An outdated copy may have an older stored delay, and no time in a snapshot corrects a deferred one.
+        is_deferred = self._rules.defers_delays and priority == DELAYED and partition.is_durable(key)
+        outdated = [other for other in self._partitions if is_deferred and not other.is_authoritative]
+        own, is_outdated = self._partitions.index(self._own), self._own in outdated
         for chunk in chunks:
             if not isinstance(chunk, bytes):
                 unplaced = [block_id for block_id in chunk.ids if block_id not in self._placed_blocks]
@@ -198,6 +256,9 @@ class MessageMerge:
                     continue
                 self._placed.add(ident)
                 having = [index for index, other in enumerate(self._partitions) if other.listed.get(ident)]
+                if outdated and any(ident in other.listed for other in outdated):
+                    self.deferred.add(ident[:IDENT_SIZE])
+                    having = [index for index in having if self._partitions[index] not in outdated] or having
                 if not having:
                     area.lost.append(head)
                     continue
@@ -208,7 +269,7 @@ class MessageMerge:
                         positions.append(len(area.messages))
                 if size & ABSENT:
                     self._unsorted[queue.key, priority] = area
-                content = self._contents.get(ident)
+                content = None if is_outdated and own not in having else self._contents.get(ident)
                 if content is None:
                     area.absent += 1
                 elif priority == DELAYED:

@@ -204,6 +204,19 @@ class BlockList(NamedTuple):
 
 BLOCK_ID_SIZE: Final = 16
 
+
+class DelayStatus(NamedTuple):
+    """What the sender knows about the delayed jobs of durable queues when a ring begins."""
+
+    ring_seq: int
+    has_times: bool
+    """True if the sender knows when each of them is due."""
+    is_complete: bool
+    """True if the sender has their contents."""
+    known: int
+    """The number of times that the sender has."""
+
+
 # The entries of a snapshot, which STATE messages carry.
 
 

@@ -187,10 +187,11 @@ class Partition:
         have the newest durable state started from the same journal. So if only `other` has the message, it
         was read here.
         """
-        both = self._is_source and other._is_source and self._is_durable(queue) and other._is_durable(queue)
+        both = self._is_source and other._is_source and self.is_durable(queue) and other.is_durable(queue)
         return both and ident not in self.listed and not other.has_applied(*message)
 
-    def _is_durable(self, queue: Key) -> bool:
+    def is_durable(self, queue: Key) -> bool:
+        """Return True if this partition has the queue as a durable one."""
         return queue in self.queues and self.queues[queue].durable
 
     def knows_contents(self, queue: Key) -> bool:

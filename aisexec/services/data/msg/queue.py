@@ -97,6 +97,7 @@ class Queue:
         "durable",
         "flags",
         "groups",
+        "has_times",
         "key",
         "linked",
         "name",
@@ -124,8 +125,10 @@ class Queue:
         self.due: dict[bytes, float] = {}
         """When each delayed job is due on this node's monotonic clock, by identity.
 
-        A job from the journal has no entry until its delay starts again.
+        No entry is earlier than the end of its job's delay. A job without one waits for its stored delay.
         """
+        self.has_times = True
+        """False while `due` may lack times that another member has, as after a load from the journal."""
         self.groups: set[bytes] = set()
         """Names of the groups that contain the queue."""
         self.reached = False

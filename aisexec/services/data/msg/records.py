@@ -102,4 +102,5 @@ def _load_head(key: Key, value: bytes) -> Queue:
     queue = Queue(key, entry.name, entry.attributes)
     queue.set_thresholds(entry.thresholds)
     queue.durable = True
+    queue.has_times = False
     return queue

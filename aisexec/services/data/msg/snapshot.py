@@ -16,8 +16,13 @@ from aisexec_ipc.layouts.msg import MsgAttributes
 from aisexec_ipc.layouts.sa import TIME_END
 
 
-def snapshot(table: Table, now: float, blocks: Blocks | None = None) -> Iterator[m.Entry]:
-    """Yield the snapshot entries that describe a table. `now` is the monotonic time."""
+def snapshot(
+    table: Table, now: float, blocks: Blocks | None = None, *, defers_delays: bool = False
+) -> Iterator[m.Entry]:
+    """Yield the snapshot entries that describe a table. `now` is the monotonic time.
+
+    With `defers_delays`, the snapshot lacks the remaining delays of durable jobs.
+    """
     for nodeid, ranges in table.incarnations.items():
         for serials in ranges:
             yield m.AppliedEntry(nodeid, serials, ended=serials != table.applied.get(nodeid))
@@ -28,7 +33,7 @@ def snapshot(table: Table, now: float, blocks: Blocks | None = None) -> Iterator
         for priority, area in enumerate(queue.areas):
             if area.messages or area.lost:
                 yield from _message_entries(queue.key, priority, area, blocks or Blocks())
-    yield from delay_entries(table, now)
+    yield from delay_entries(table, now, with_durable=not defers_delays)
     for group in table.groups.values():
         yield m.GroupEntry(group.key, group.name, group.policy, group.next)
         for inserted, queue in group.members.values():

@@ -7,11 +7,12 @@ from enum import Enum, auto
 from typing import Final
 
 from aisexec.services.base.exchange import STATE_HEAD, Exchange, Origin
-from aisexec.services.base.messages import exec_id
+from aisexec.services.base.messages import LEVEL_1_13_0, exec_id
 from aisexec.services.base.service import AnomalyError, Context
 from aisexec.services.data.msg import codec
 from aisexec.services.data.msg.blocks import Blocks
 from aisexec.services.data.msg.merge import Merger
+from aisexec.services.data.msg.merge_messages import Rules
 from aisexec.services.data.msg.messages import SERVICE
 from aisexec.services.data.msg.partitions import Partition
 from aisexec.services.data.msg.persistence import Persistence
@@ -71,7 +72,19 @@ class Sync:
         self._steps: Iterator[None] = iter(())
 
     def _packed_snapshot(self) -> Iterator[bytes]:
-        return map(codec.pack_entry, snapshot(self._table, self._context.now, self._blocks))
+        defers_delays = self._rules().defers_delays
+        entries = snapshot(self._table, self._context.now, self._blocks, defers_delays=defers_delays)
+        return map(codec.pack_entry, entries)
+
+    @property
+    def _sources(self) -> frozenset[int]:
+        return frozenset[int]() if self._persistence is None else self._persistence.sources
+
+    def _rules(self) -> Rules:
+        """Return the rules of this merge, which are the same on all members."""
+        is_current = self._context.protocol_level >= LEVEL_1_13_0
+        # Without a source, the durable queues of all partitions count, and may disagree about a job's delay.
+        return Rules(merges_whole=is_current, defers_delays=is_current and bool(self._sources))
 
     @property
     def wall_time(self) -> int:
@@ -132,12 +145,12 @@ class Sync:
                 is_complete(version.entries) or version.members & self._malformed for version in versions
             ):
                 return False
-            sources = frozenset[int]() if self._persistence is None else self._persistence.sources
-            partitions = [Partition(version.members, version.entries, sources) for version in versions]
+            partitions = [Partition(version.members, version.entries, self._sources) for version in versions]
             for partition in partitions:
                 origin = self._exchange.announcements[min(partition.members)].origin
                 partition.is_from_journal = not origin.ring_seq
-            self._merger = Merger(partitions, self._table, context.nodeid, context.now, self._blocks)
+            rules = self._rules()
+            self._merger = Merger(partitions, self._table, context.nodeid, context.now, self._blocks, rules)
             self._steps, self._phase = self._merger.steps(), Phase.MERGING
         return self._run_steps(STEPS_PER_VISIT)
 

@@ -387,7 +387,11 @@ class Table:
         self, queues: Iterable[Queue], groups: dict[bytes, Group], awaited: dict[int, AwaitedReply]
     ) -> None:
         """Replace the table's contents with the result of a merge."""
-        self.queues = {queue.key: queue for queue in queues}
+        before, self.queues = self.queues, {queue.key: queue for queue in queues}
+        kept = {id(queue.due) for queue in self.queues.values()}
+        for queue in before.values():
+            if id(queue.due) not in kept:
+                self._free(queue.due)
         self.has_durable |= any(queue.durable for queue in self.queues.values())
         self.names = {queue.name: queue for queue in self.queues.values() if queue.linked}
         self.opened = {queue.opener.key: queue for queue in self.queues.values() if queue.opener is not None}

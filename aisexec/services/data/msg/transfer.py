@@ -37,7 +37,6 @@ class Transfer(PartSender):
 
     def start(self, missing: Iterable[Missing], ring_seq: int) -> None:
         """Start sending the contents of these messages, skipping any that are read in the meantime."""
-        self.stop()
         self.enqueue(self._messages(missing, ring_seq))
 
     def _messages(self, missing: Iterable[Missing], ring_seq: int) -> Iterator[Sequence[bytes]]:

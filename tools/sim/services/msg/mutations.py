@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from aisexec.node.executive import Executive
-from aisexec.services.data.msg import merge_delays
+from aisexec.services.data.msg import delay_transfer, merge_delays
 from aisexec.services.data.msg.engine import Msg
+from aisexec.services.data.msg.merge import Merger
 from aisexec.services.data.msg.partitions import Partition
 from aisexec.services.data.msg.persistence import Persistence
 from aisexec.services.data.msg.reading import Reading
@@ -155,9 +156,28 @@ def _msg_delay_lost_in_merge() -> Patches:
     return [(merge_delays, "ceil", lambda milliseconds: 0)]
 
 
+@mutation("msg-delay-lost-in-transfer", "the times that follow a merge make all durable jobs due",
+          "jobs not early", profile="jobs")  # fmt: skip
+def _msg_delay_lost_in_transfer() -> Patches:
+    return [(delay_transfer, "ceil", lambda milliseconds: 0)]
+
+
+@mutation("msg-delay-outdated", "a node that returns keeps the old time of a job that was delayed again",
+          "jobs not early", profile="jobs")  # fmt: skip
+def _msg_delay_outdated() -> Patches:
+    keep_times = Merger._keep_times
+
+    def keep_always(self: Merger) -> None:
+        keep_times(self)
+        for key in self._table.queues.keys() & self._queues.keys():
+            self._queues[key].due |= self._table.queues[key].due
+
+    return [(Merger, "_keep_times", keep_always)]
+
+
 @mutation("msg-delay-not-stored", "the journal lacks the delays of jobs", "jobs not early", profile="jobs")
 def _msg_delay_not_stored() -> Patches:
-    return [(module, "delay_of", lambda job: 0) for module in (delays, merge_delays)]
+    return [(module, "delay_of", lambda job: 0) for module in (delays, merge_delays, delay_transfer)]
 
 
 @mutation("msg-delay-unconfirmed", "a nack with a delay is answered before it is on disk", "jobs not early",

@@ -47,6 +47,7 @@ class MsgProgram(JobProgram):
         "open": "NODE PID NAME SIZE TIME: open a queue of SIZE bytes a priority, kept for TIME s or `end`",
         "close": "NODE PID",
         "unlink": "NODE PID NAME",
+        "purge": "NODE PID NAME: remove all messages; the checkers of lost messages do not allow for this",
         "group": "NODE PID GROUP POLICY NAME: add a queue to a group, creating the group if necessary",
         "send": "NODE PID NAME COUNT SIZE PRIORITY: send COUNT messages to a queue or group",
         "ask": "NODE PID NAME TIME: send a request and wait TIME seconds for the reply",
@@ -99,6 +100,11 @@ class MsgProgram(JobProgram):
         self.call(
             "unlink", pack(layout, MsgRequest.QUEUE_UNLINK, layout.size, pack_name(name.encode())), name
         )
+
+    def want_purge(self, name: str) -> None:
+        """Remove all messages of a queue."""
+        layout = msg.MSG_NAME_REQUEST
+        self.call("purge", pack(layout, MsgRequest.PURGE, layout.size, pack_name(name.encode())), name)
 
     def want_group(self, group: str, policy: str, name: str) -> None:
         """Create a group and insert a queue into it."""

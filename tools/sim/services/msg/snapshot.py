@@ -49,6 +49,8 @@ class QueuesSnapshot(NamedTuple):
     """The workers that hold jobs or wait for them, in the queues that may change."""
     delaying: tuple[str, ...] = ()
     """The work queues that have delayed jobs, although their delays may end."""
+    is_catching_up: bool = False
+    """True if the node lacks the contents of messages or the times of delayed jobs."""
 
 
 def hold(engine: Msg, pids: Mapping[int, int]) -> QueuesSnapshot:
@@ -86,6 +88,7 @@ def hold(engine: Msg, pids: Mapping[int, int]) -> QueuesSnapshot:
             if queue.is_work_queue and queue.areas[DELAYED].messages
             if engine.work.is_available and not engine.work.is_blocked(queue.name)
         ),
+        bool(engine.table.absent) or not all(queue.has_times for queue in engine.table.queues.values()),
     )
 
 

@@ -1,7 +1,8 @@
 """Delayed jobs, and the timers that end their delays.
 
 A delayed job waits in an area of its own, which grants never look at. Every node notes on its monotonic clock
-when the job is due, but only a delivered Wake moves it. The member with the lowest id sends that message.
+when the job is due, but only a delivered Wake moves it. One member sends that message (see
+`DelayTransfer.waker`).
 """
 
 from __future__ import annotations

@@ -67,8 +67,11 @@ class Replica:
         outbox: Outbox,
         transfer: Transfer,
         persistence: Persistence | None,
+        waker: Callable[[Queue], int],
     ) -> None:
+        """`waker` returns the member that ends the delays of a queue."""
         self._context = context
+        self._waker = waker
         self._table = table
         self._outbox = outbox
         self._transfer = transfer
@@ -97,7 +100,8 @@ class Replica:
     def _may_wake(self, name: bytes) -> bool:
         if not self.is_available or self.is_paused(name):
             return False
-        return self._context.nodeid == min(self._context.members_with(SERVICE))
+        queue = self._table.names.get(name)
+        return queue is not None and self._context.nodeid == self._waker(queue)
 
     def is_blocked(self, name: bytes) -> bool:
         """Return whether the queue of this name is durable and may not change now."""

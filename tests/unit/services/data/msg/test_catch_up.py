@@ -4,8 +4,14 @@ import sys
 
 import pytest
 
+from aisexec.services.base.messages import EXEC_HEADER, LEVEL_1_12_0, LEVEL_1_13_0
+from aisexec.services.data.msg.codec import Function
+from aisexec.services.data.msg.items import IDENT
+from aisexec.services.data.msg.queue import DELAYED
 from aisexec.services.data.msg.records import load_queues
+from aisexec.services.data.msg.work.jobs import delay_of
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import msg_work as work
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import MsgOpenFlag, MsgRequest
 from tests.harness.shared.unit.msg import Service, Worker, content, load
@@ -245,3 +251,94 @@ def test_steps_of_a_load_do_not_grow_with_the_queue():
         return longest
 
     assert longest_step(JOBS) < 1.1 * longest_step(JOBS // 4)
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("level", [LEVEL_1_12_0, LEVEL_1_13_0])
+def test_durable_queue_merges_whole_beside_a_volatile_message(level):
+    (source, node), worker = filled(2, 0)
+    client = FakeClient(source)
+    assert client.open(name=b"volatile") == client.put(b"m", b"volatile") == CsError.OK
+    merge({2}, node)
+    finish(merge({1}, source))
+    push(worker, JOBS)
+    source.context.protocol_level = node.context.protocol_level = level
+    ring, lines = lines_run(lambda: merge({1}, source, node))
+    assert (lines < 3 * JOBS) == (level == LEVEL_1_13_0)
+    finish(ring)
+    assert (node.durable.owner.count, node.waiting(b"volatile")) == (JOBS, [b"m"])
+
+
+def later(worker, seconds, *jobs):
+    body = work.MILLISECONDS.pack(1000 * seconds) + work.pack_batch(jobs)
+    worker.ask(work.WorkRequest.PUT_DELAYED, len(jobs), body)
+    assert worker.result().error == CsError.OK
+
+
+def seconds_left(node):
+    """Return the rounded times that the jobs of the queue still wait on a node."""
+    queue = node.msg.table.names[b"q"]
+    assert queue.has_times
+    return [round(queue.due[job[IDENT]] - node.context.now) for job in queue.areas[DELAYED].messages]
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("sources", [{2}, {1, 2}], ids=["outdated journal", "equal journal"])
+def test_synchronisation_runs_no_python_for_each_delayed_job(sources):
+    (node, source), worker = filled(2, 0)
+    for _ in range(JOBS // 250):
+        later(worker, 100, *[b"j"] * 250)
+    later(Worker(source, name=b"volatile"), 100, b"its time is in the snapshot")
+    finish(merge({2}, source)).pass_time(30)
+    node = started(1, node.durable.entries)
+    ring, lines = lines_run(lambda: merge(sources, node, source))
+    assert lines < 3 * JOBS
+    assert [replicas.receivers for replicas in source.msg.replicas()][-1] == {1}
+    finish(ring)
+    assert seconds_left(node) == seconds_left(source) == [70] * JOBS
+    assert not any(replicas.receivers for replicas in source.msg.replicas())
+
+
+def test_part_of_the_transfer_does_not_shorten_a_delay_that_has_begun_since():
+    (node, source), worker = filled(2, 0)
+    later(worker, 10, b"j")
+    finish(merge({2}, source))
+    ring = merge({2}, node := started(1, node.durable.entries), source)
+    parts = []
+    while not parts:
+        ring.step()
+        unsent = source.context.ordinary
+        parts = [one for one in unsent if EXEC_HEADER.unpack(one).id & 0xFFFF == Function.DELAYS]
+    source.context.ordinary.remove(parts[0])
+    ring.run()
+    ring.pass_time(10)
+    worker = Worker(source)
+    tags = work.pack_tags([job[0] for job in worker.take()])
+    worker.ask(work.WorkRequest.POSTPONE, 0, work.MILLISECONDS.pack(50_000) + tags)
+    source.context.ordinary.append(parts[0])
+    finish(ring)
+    assert seconds_left(node) == seconds_left(source) == [50]
+
+
+@pytest.mark.parametrize("is_twin", [False, True], ids=["another queue", "an outdated copy"])
+def test_durable_queue_that_absorbs_a_volatile_one_has_the_right_times(is_twin):
+    source, other, node = cluster(3)
+    finish(merge({3}, node))
+    later(Worker(node), 10, b"volatile")
+    finish(merge({1, 2}, source, other))
+    for one in (source, other):
+        one.durable.owner.is_durable = lambda name: True
+    later(Worker(source), 100, b"durable")
+    if is_twin:  # node 4 takes the volatile queue along, whose job is then delayed again in the durable one
+        twin = started(4)
+        finish(merge({3}, node, twin))
+        ring = finish(merge({1, 2}, source, other, twin))
+        ring.pass_time(10)
+        worker = Worker(source)
+        tags = work.pack_tags([job[0] for job in worker.take()])
+        worker.ask(work.WorkRequest.POSTPONE, 0, work.MILLISECONDS.pack(50_000) + tags)
+    finish(merge({1, 2}, source, other, node))
+    expected = [50, 90] if is_twin else [10, 100]
+    assert sorted(seconds_left(node)) == sorted(seconds_left(source)) == expected
+    stored = sorted(map(delay_of, node.msg.table.names[b"q"].areas[DELAYED].messages))
+    assert all(delay >= 1000 * left for delay, left in zip(stored, expected, strict=True))

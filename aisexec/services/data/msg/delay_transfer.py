@@ -1,0 +1,201 @@
+"""Background transfer of the remaining delays of durable jobs, which a synchronisation leaves out.
+
+In each ring that begins with such jobs, every member reports whether it has their times. The best-informed
+member becomes the source: it sends the times if any member lacks them, and it wakes these jobs until the ring
+ends. If no member has the times, the source first starts the stored delays again.
+
+A receiver counts each time from its delivery, so a transfer can lengthen a delay, but cannot shorten it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from enum import Enum, auto
+from math import ceil
+
+from aisexec.services.base.messages import LEVEL_1_13_0
+from aisexec.services.base.part_sender import PartSender
+from aisexec.services.base.replicas import Replicas
+from aisexec.services.base.serials import Key
+from aisexec.services.base.service import Context
+from aisexec.services.data.msg import codec
+from aisexec.services.data.msg import messages as m
+from aisexec.services.data.msg._message_list import MessageList
+from aisexec.services.data.msg.items import content_of
+from aisexec.services.data.msg.merge_delays import ident_runs
+from aisexec.services.data.msg.persistence import Persistence
+from aisexec.services.data.msg.queue import DELAYED, Queue
+from aisexec.services.data.msg.table import Table
+from aisexec.services.data.msg.work.jobs import delay_of
+from aisexec_ipc.layouts.msg_work import DELAY_MAX
+
+
+class Phase(Enum):
+    """The progress of the transfer in one ring."""
+
+    REPORTING = auto()
+    """At least one member's status is missing, so the source is unknown."""
+    WAITING = auto()
+    """This node must start the delays again. Until it may change durable state, a better source may join."""
+    SENDING = auto()
+    FINISHED = auto()
+
+
+class DelayTransfer:
+    """Gives every member the times at which the delayed jobs of durable queues are due."""
+
+    on_may_wake: Callable[[], None]
+    """Called when the result of `waker` may have changed."""
+
+    def __init__(
+        self, context: Context, table: Table, sender: PartSender, persistence: Persistence | None
+    ) -> None:
+        self._context = context
+        self._table = table
+        self._sender = sender
+        self._persistence = persistence
+        self._ring_seq = 0
+        self._phase = Phase.FINISHED
+        self._queues: dict[Key, Queue] = {}
+        """The durable queues that had delayed jobs when the ring began. All members have the same keys."""
+        self._statuses: dict[int, m.DelayStatus] = {}
+        self._source = 0
+
+    def on_activated(self, ring_seq: int) -> None:
+        """Begin a new ring, whose table has just been installed."""
+        self._ring_seq = ring_seq
+        self._queues = {}
+        self._statuses = {}
+        self._source = 0
+        for key, queue in self._table.queues.items():
+            if not (queue.durable and queue.is_work_queue and queue.areas[DELAYED].messages):
+                queue.has_times = True
+            elif self._context.protocol_level >= LEVEL_1_13_0:
+                self._queues[key] = queue
+        self._phase = Phase.REPORTING if self._queues else Phase.FINISHED
+
+    def on_ring_ended(self) -> None:
+        """Ignore the rest of the transfer. The next ring chooses a source again."""
+        self._ring_seq = 0
+
+    def report(self) -> None:
+        """Send this node's status, if the ring needs it."""
+        if self._phase is Phase.REPORTING:
+            is_complete = self._persistence is None or self._persistence.is_complete
+            known = sum(len(queue.due) for queue in self._queues.values())
+            status = m.DelayStatus(self._ring_seq, self._has_times, is_complete, known)
+            self._sender.enqueue(iter([[codec.pack_delay_status(status)]]))
+
+    @property
+    def _has_times(self) -> bool:
+        return all(queue.has_times for queue in self._queues.values())
+
+    def waker(self, queue: Queue) -> int:
+        """Return the member that ends the delays of a queue, or 0 if none may do so yet.
+
+        The result never changes from one member to another within a ring. A late Wake from the first member
+        could otherwise end a delay that has begun since.
+        """
+        if queue.key not in self._queues:
+            return min(self._context.members_with(m.SERVICE))
+        if self._phase is Phase.REPORTING:
+            return 0
+        return self._source if self._phase is Phase.FINISHED or self._statuses[self._source].has_times else 0
+
+    def replicas(self) -> Iterator[Replicas]:
+        """Tell a shutdown which members have the times, and which may still lack them."""
+        if self._phase is not Phase.FINISHED and self._has_times:
+            holders = {nodeid for nodeid, status in self._statuses.items() if status.has_times}
+            holders.add(self._context.nodeid)
+            yield Replicas("queues", holders, self._context.members_with(m.SERVICE) - holders)
+
+    # Delivered messages.
+
+    def on_status(self, nodeid: int, message: bytes) -> None:
+        """Note a member's status. The last one decides the source."""
+        status = codec.unpack_delay_status(message)
+        if status.ring_seq != self._ring_seq or self._phase is not Phase.REPORTING:
+            return
+        members = self._context.members_with(m.SERVICE)
+        if nodeid in members:
+            self._statuses[nodeid] = status
+        if members <= self._statuses.keys():
+            self._choose_source()
+        if nodeid == self._context.nodeid:
+            self._sender.on_delivered()
+
+    def _choose_source(self) -> None:
+        statuses = self._statuses
+        informed = [nodeid for nodeid in sorted(statuses) if statuses[nodeid].has_times]
+        if informed:
+            self._source = informed[0]
+        else:  # only the contents have the stored delays
+            self._source = max(sorted(statuses), key=lambda n: (statuses[n].is_complete, statuses[n].known))
+        if len(informed) == len(statuses):
+            self._phase = Phase.FINISHED
+        else:
+            self._phase = Phase.WAITING if self._source == self._context.nodeid else Phase.SENDING
+            self.resume()
+        self.on_may_wake()
+
+    def on_delays(self, nodeid: int, message: bytes) -> None:
+        """Note the times in a part of the transfer."""
+        ring_seq, entries = codec.unpack_delays(message)
+        if ring_seq != self._ring_seq or self._phase is not Phase.SENDING or nodeid != self._source:
+            return
+        for entry in entries:
+            if isinstance(entry, m.DelaysEntry):
+                self._note(entry)
+            elif isinstance(entry, m.EndEntry):
+                self._finish()
+        if nodeid == self._context.nodeid:
+            self._sender.on_delivered()
+
+    def _note(self, entry: m.DelaysEntry) -> None:
+        queue, now = self._queues.get(entry.queue), self._context.now
+        if queue is not None and not queue.has_times and queue.areas[DELAYED].messages:
+            # A job may have been delayed again since the source built this part, so a known time stays.
+            setdefault = queue.due.setdefault
+            for ident, left in m.DELAY.iter_unpack(entry.delays):
+                setdefault(ident, now + (left if left < DELAY_MAX else DELAY_MAX) / 1000)
+
+    def _finish(self) -> None:
+        self._phase = Phase.FINISHED
+        for queue in self._queues.values():
+            queue.has_times = True
+        self.on_may_wake()
+
+    # The source.
+
+    def resume(self) -> None:
+        """Begin to send if this node is the source, and has the times or may start the delays again."""
+        is_writable = self._persistence is None or self._persistence.is_writable
+        if self._phase is Phase.WAITING and self._ring_seq and (self._has_times or is_writable):
+            self._phase = Phase.SENDING
+            self._sender.enqueue(self._parts(self._ring_seq))
+
+    def _parts(self, ring_seq: int) -> Iterator[Sequence[bytes]]:
+        for queue in self._queues.values():
+            for entry in self._entries(queue):
+                yield [codec.pack_delays(ring_seq, entry)]
+        yield [codec.pack_delays(ring_seq, m.EndEntry())]
+
+    def _entries(self, queue: Queue) -> Iterator[m.DelaysEntry]:
+        """Yield the times of a queue's jobs. The queue may change between two entries."""
+        # A Wake moves other jobs to new positions, so only a copy of the list shows each job once.
+        jobs, due = MessageList(queue.areas[DELAYED].messages), queue.due
+        for start, idents in ident_runs(jobs):
+            if queue.due is not due:
+                break  # the queue was purged or deleted
+            now = self._context.now
+            if not queue.has_times:  # this node wakes no job yet, so all of these are still delayed
+                for ident, job in zip(idents, jobs.between(start, start + len(idents)), strict=True):
+                    if content_of(job):
+                        due.setdefault(ident, now + delay_of(job) / 1000)
+            packed = [
+                m.DELAY.pack(ident, ceil(1000 * (time - now)) if time > now else 0)
+                for ident, time in zip(idents, map(due.get, idents), strict=True)
+                if time is not None
+            ]
+            yield m.DelaysEntry(queue.key, b"".join(packed))
+        self._context.slices.free(jobs)
