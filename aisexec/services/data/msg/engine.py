@@ -86,6 +86,7 @@ class Msg(Service):
         if durable is not None:
             self._persistence = Persistence(context, table, durable, self._on_writable)
             self._persistence.install_queues = self._install_queues
+            self._persistence.time_out = calls.time_out
         calls.persistence = calls.reading.persistence = self._persistence
         self._expiry = Expiry(context, table, self._submit_expiry)
         self._transfer = Transfer(context, table)

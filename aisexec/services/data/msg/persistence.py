@@ -62,6 +62,8 @@ class Persistence(BasePersistence):
         self._serve = serve
         self.install_queues: Callable[[Sequence[Queue]], None] = partial(roll_back, table)
         """Makes the queues of the journal the table's durable queues."""
+        self.time_out: Callable[[int], None] = lambda serial: None
+        """Tells the client of a local operation that its commit is overdue."""
         self._is_copy = False
         """True from a merge that replaces the durable queues until they are complete, and being written."""
         self._written: dict[Key, WrittenQueue] = {}
@@ -243,6 +245,11 @@ class Persistence(BasePersistence):
         waiting = self._waiting
         while waiting and waiting[0].position <= self._service.stored:
             waiting.popleft().answer(False)
+
+    def on_commit_overdue(self) -> None:
+        """Implements `Owner.on_commit_overdue`. The entries stay, as some also release a read or a job."""
+        for entry in tuple(self._waiting):
+            self.time_out(entry.serial)
 
     def compare(self) -> Iterator[None]:
         """Bring the journal up to date in short steps. The queues may change between the steps."""
