@@ -194,7 +194,7 @@ class DelayTransfer:
                         due.setdefault(ident, now + delay_of(job) / 1000)
             packed = [
                 m.DELAY.pack(ident, ceil(1000 * (time - now)) if time > now else 0)
-                for ident, time in zip(idents, map(due.get, idents), strict=True)
+                for ident, time in zip(idents, due.get_many(idents), strict=True)
                 if time is not None
             ]
             yield m.DelaysEntry(queue.key, b"".join(packed))

@@ -55,7 +55,7 @@ def delay_entries(table: Table, now: float, *, with_durable: bool) -> Iterator[m
 
 def _packed_delays(queue: Queue, idents: list[bytes], items: list[bytes], now: float) -> bytes:
     pack, packed = m.DELAY.pack, []
-    for ident, due, item in zip(idents, map(queue.due.get, idents), items, strict=True):
+    for ident, due, item in zip(idents, queue.due.get_many(idents), items, strict=True):
         if due is not None:
             packed.append(pack(ident, ceil(1000 * (due - now)) if due > now else 0))
         elif content_of(item):

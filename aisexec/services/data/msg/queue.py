@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from aisexec.services.base.serials import Key
 from aisexec.services.data.msg._message_list import MessageList
+from aisexec.services.data.msg.ident_map import IdentMap
 from aisexec.services.data.msg.items import HEAD_SIZE, size_of
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgCreationFlag, MsgThresholds, MsgUsage
 
@@ -122,7 +123,7 @@ class Queue:
         """The key of the last operation that opened the queue or added a message to it."""
         self.durable = False
         """True if the queue is journalled and survives a power cut."""
-        self.due: dict[bytes, float] = {}
+        self.due: IdentMap[float] = IdentMap()
         """When each delayed job is due on this node's monotonic clock, by identity.
 
         No entry is earlier than the end of its job's delay. A job without one waits for its stored delay.

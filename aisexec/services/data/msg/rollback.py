@@ -49,7 +49,7 @@ def _last_sends(queue: Queue) -> Iterator[Key]:
 
 
 def _append_messages(absorbed: Queue, queue: Queue) -> None:
-    queue.due |= absorbed.due
+    queue.due.update(absorbed.due)
     for area, more in zip(queue.areas, absorbed.areas, strict=True):
         area.messages.extend(more.messages)
         area.lost += more.lost

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from aisexec.services.base.serials import Key
 from aisexec.services.base.slices import Garbage
 from aisexec.services.data.msg.groups import Group
+from aisexec.services.data.msg.ident_map import IdentMap
 from aisexec.services.data.msg.incarnations import Incarnations, SerialRange
 from aisexec.services.data.msg.items import HEAD_SIZE, as_copy, content_of, size_of
 from aisexec.services.data.msg.limits import (
@@ -312,7 +313,7 @@ class Table:
             self._free(area.lost)
             area.lost = []  # a merge would otherwise restore these
         self._free(queue.due)
-        queue.due = {}
+        queue.due = IdentMap()
         if queue.reached:
             self._check_thresholds(queue)
         return count

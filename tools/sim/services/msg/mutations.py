@@ -170,7 +170,7 @@ def _msg_delay_outdated() -> Patches:
     def keep_always(self: Merger) -> None:
         keep_times(self)
         for key in self._table.queues.keys() & self._queues.keys():
-            self._queues[key].due |= self._table.queues[key].due
+            self._queues[key].due.update(self._table.queues[key].due)
 
     return [(Merger, "_keep_times", keep_always)]
 

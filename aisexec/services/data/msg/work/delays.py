@@ -17,6 +17,7 @@ from aisexec.services.base.deadlines import Deadlines
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import Context
 from aisexec.services.data.msg.expiry import LONGEST_WAIT
+from aisexec.services.data.msg.ident_map import IdentMap
 from aisexec.services.data.msg.items import IDENT, size_of
 from aisexec.services.data.msg.limits import MSG_HEADS_MAX, MSG_MOVES_MAX
 from aisexec.services.data.msg.queue import DELAYED, Queue
@@ -37,7 +38,7 @@ class Schedule:
     """The positions and jobs that are older than the schedule and not in it yet. They are added first."""
     heap: list[tuple[float, int, bytes]] = field(default_factory=list)
     """When each job is due, its first position, which orders the jobs of a batch, and its identity."""
-    positions: dict[bytes, int] = field(default_factory=dict)
+    positions: IdentMap[int] = field(default_factory=IdentMap)
     in_flight: Wake | None = None
     """A Wake changes positions, so the next one waits for its delivery."""
 
@@ -50,8 +51,8 @@ class Schedule:
         jobs: list[tuple[bytes, int]] = []
         while self.heap and self.heap[0][0] <= now and len(jobs) < MSG_MOVES_MAX:
             ident = heapq.heappop(self.heap)[2]
-            if ident in self.positions:
-                jobs.append((ident, self.positions.pop(ident)))
+            if (position := self.positions.take(ident)) is not None:
+                jobs.append((ident, position))
         return jobs
 
 
@@ -100,11 +101,11 @@ class Delays:
             if position != area.first:
                 first, area.messages[0] = area.messages[0], found[position]
                 queue.replace(DELAYED, position, first)
-                if schedule is not None and first[IDENT] in schedule.positions:
+                if schedule is not None and schedule.positions.get(first[IDENT]) is not None:
                     schedule.positions[first[IDENT]] = position
             table.take_first(queue, DELAYED)
         for job in found.values():
-            queue.due.pop(job[IDENT], None)
+            queue.due.take(job[IDENT])
             table.add(queue, queue.changed, PRIORITY, undelayed(job), size_of(job))
         return bool(found)
 

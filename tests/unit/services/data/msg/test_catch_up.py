@@ -279,7 +279,7 @@ def seconds_left(node):
     """Return the rounded times that the jobs of the queue still wait on a node."""
     queue = node.msg.table.names[b"q"]
     assert queue.has_times
-    return [round(queue.due[job[IDENT]] - node.context.now) for job in queue.areas[DELAYED].messages]
+    return [round(queue.due.get(job[IDENT]) - node.context.now) for job in queue.areas[DELAYED].messages]
 
 
 @pytest.mark.tier("ci")
