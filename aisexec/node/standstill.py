@@ -7,6 +7,7 @@ from typing import Final, cast
 
 from aisexec.node.sync import Sync
 from aisexec.services.base.service import Service
+from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.durable.engine import Durable
 from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.core import State
@@ -53,4 +54,7 @@ class Standstill:
         paused_until = min(now, durable.paused_until) if durable and durable.context.quorate else 0.0
         if paused_until > self.synchronised_at + STANDSTILL_MAX:
             paused_until = 0.0
-        return max(core.token_resumed_at, self.synchronised_at, paused_until)
+        # A call also waits for a checkpoint that this node is fetching, or that only absent nodes have.
+        checkpoints = cast("Ckpt | None", self._services.get(Ckpt.id))
+        awaited_until = min(now, checkpoints.awaited_until) if checkpoints else 0.0
+        return max(core.token_resumed_at, self.synchronised_at, paused_until, awaited_until)

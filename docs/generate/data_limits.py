@@ -188,6 +188,16 @@ CHECKPOINTS: Final = (
         count(ckpt.CKPT_TOMBSTONES_MAX, "checkpoints"),
         "Older deletions are forgotten, so those checkpoints may reappear when a partition heals.",
     ),
+    Limit(
+        "Wait for an ordinary checkpoint that only absent nodes have, counted while the node has quorum",
+        seconds(ckpt.CKPT_MISSING_SECONDS),
+        "The checkpoint [counts as lost](guarantees.md#merging-checkpoints).",
+    ),
+    Limit(
+        "Missing checkpoints that a node learns of from other nodes",
+        count(ckpt.CKPT_MISSING_MAX),
+        "Its programs can create the further ones again without waiting.",
+    ),
 )
 
 LOCKS: Final = (

@@ -10,7 +10,7 @@ from aisexec_tools.sim.checkers.registry import Checker
 from aisexec_tools.sim.plans.faults import make_plan
 from aisexec_tools.sim.plans.mutations import MUTATIONS
 from aisexec_tools.sim.plans.plan import Plan, parse
-from tests.sim import catch_up_plans
+from tests.sim import catch_up_plans, fetch_plans
 
 SEEDS = 60
 """A mutation without a small plan must be detected within this many seeds."""
@@ -689,6 +689,11 @@ SHOWS: dict[str, Plan] = {
     "ckpt-quorum-ignored": parse(CKPT_QUORUM),
     "ckpt-quorum-ignored, one ahead": parse(CKPT_ONE_AHEAD),
     "ckpt-answers-at-the-break": parse(CKPT_AT_THE_BREAK),
+    "ckpt-handle-stays-dead": parse(fetch_plans.fetcher_is_cut_off(durable=False)),
+    "ckpt-missing-is-empty": parse(fetch_plans.fetcher_is_cut_off(durable=True)),
+    "ckpt-missing-is-lost": parse(fetch_plans.SOURCE_IS_CUT_OFF),
+    "ckpt-missing-name-free": parse(fetch_plans.SOURCE_IS_CUT_OFF),
+    "ckpt-waiting-not-open": parse(fetch_plans.fetcher_is_cut_off(durable=False)),
     "msg-never-safe": parse(MSG_FAILOVER),
     "msg-crossed-answers": parse(MSG_QUESTIONS),
     "msg-removed-later": parse(MSG_READ_AND_DEAD),

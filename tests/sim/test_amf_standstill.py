@@ -9,13 +9,15 @@ import pytest
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from aisexec.node.standstill import Standstill
+from aisexec.services.data.ckpt.engine import Ckpt
+from aisexec.services.data.ckpt.receiver import Receiver
 from aisexec.services.failover.amf.api import healthchecks
 from aisexec.services.failover.amf.messages import Continue
 from aisexec_ipc.layouts.amf import Invoked
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.network import Fault, Network
 from aisexec_tools.sim.cluster.software import SA_AWARE_COMMAND
-from aisexec_tools.sim.services.amf.blocking_calls import BLOCKS
+from aisexec_tools.sim.services.amf.blocking_calls import BLOCKS, CHECKPOINT
 from tests.harness.failover import Failover
 from tests.harness.shared.sim.configurations import FENCE
 from tests.harness.simulated import FAST
@@ -98,6 +100,29 @@ def test_blocked_component_survives_the_pause_of_another_node(seconds):
     cluster.node("gamma").resume()
     cluster.pass_time(10)
     assert ends(cluster) == []
+
+
+@pytest.mark.parametrize("is_noticed", [True, False])
+def test_component_survives_the_wait_for_a_checkpoint_that_an_absent_node_has(monkeypatch, is_noticed):
+    """Only gamma has the checkpoint, and the others never finish their fetch before it is cut off."""
+    if not is_noticed:
+        monkeypatch.setattr(Ckpt, "awaited_until", 0.0)
+    cluster = serving(keys={}, blocks=False)
+    cluster.partition([1, 2], [3])
+    cluster.settle([1, 2])
+    cluster.connect(3, 70, "ckpt", lambda client: client.want_open(CHECKPOINT, "end"))
+    with monkeypatch.context() as patch:
+        patch.setattr(Receiver, "advance", lambda self: None)
+        cluster.pass_time(1)
+        cluster.heal()
+        cluster.settle([1, 2, 3])
+        cluster.partition([1, 2], [3])
+        cluster.settle([1, 2])
+    cluster.node("alpha").guard.inject(BLOCKS, "server", 1000)
+    cluster.pass_time(20)
+    cluster.heal()
+    cluster.pass_time(20)
+    assert bool(ends(cluster)) != is_noticed
 
 
 def hang(cluster):

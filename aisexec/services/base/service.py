@@ -127,7 +127,7 @@ class Context(Protocol):
 
         The ring stands still while its token is overdue, a message cannot be delivered, or a new ring forms,
         and then until durable writes resume. An idle ring that has only just lost its token shows that after
-        `want_token`.
+        `want_token`. A client's wait for a checkpoint that this node lacks counts, too.
         """
 
     @property

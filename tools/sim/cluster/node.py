@@ -20,6 +20,7 @@ from aisexec.services.base.machine import DiskAge, Pace
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.configuration.reload import Reload
 from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY
+from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.durable.engine import Durable
 from aisexec.services.failover.amf.cluster.status import Lifecycle
 from aisexec.services.failover.amf.engine import Amf
@@ -73,6 +74,7 @@ from aisexec_tools.sim.edits.observations import Restart
 from aisexec_tools.sim.guard.machine import service_of
 from aisexec_tools.sim.programs.device import QuorumDevice
 from aisexec_tools.sim.programs.program import Program
+from aisexec_tools.sim.services.ckpt.snapshot import is_awaiting
 
 SOCKET_FRAMES_MAX = 2000
 """The capacity of a node's sockets, in frames. Further frames are dropped."""
@@ -683,7 +685,15 @@ class Node:
         waits = program.awaited is not None and for_long and no_quorum
         if self.world.now > self.synchronised_since + self.settings.token and self._waits_for_state(program):
             return False
+        if no_quorum and program.service == "ckpt" and self.awaits_checkpoint:
+            return False
         return program.backing_off or program.busy or (self.clients.has_more(program) and not waits)
+
+    @property
+    def awaits_checkpoint(self) -> bool:
+        """True if calls are refused because only absent nodes may have their checkpoint."""
+        checkpoints = self.executive.services.get(Ckpt.id) if self.serving else None
+        return isinstance(checkpoints, Ckpt) and is_awaiting(checkpoints)
 
     def _waits_for_state(self, program: Program) -> bool:
         """Return True if the client waits for durable state, which may be newer on nodes that are down.

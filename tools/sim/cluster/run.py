@@ -36,6 +36,8 @@ from aisexec_tools.sim.durable.go_on import has_given_up_data
 from aisexec_tools.sim.plans.plan import Plan, Votes, lifetime
 from aisexec_tools.sim.plans.step import Step
 from aisexec_tools.sim.plans.steps import StepRunner
+from aisexec_tools.sim.services.ckpt.handles import PROMISED_WAIT
+from aisexec_tools.sim.services.ckpt.retention import CLOCK_TOLERANCE
 from aisexec_tools.sim.services.registry import SERVICES
 
 Checker = Callable[[History], None]
@@ -293,7 +295,7 @@ class Simulation:
         round_time = self.settings.token + self.settings.consensus
         self._await_fence_devices(round_time)
         history.must_settle_by = max(self._last_step(), network.now) + SETTLE_ROUNDS * round_time
-        if self._settle(history.must_settle_by) or self._drain_work(round_time):
+        if self._settle(history.must_settle_by) or self._await_checkpoints() or self._drain_work(round_time):
             history.settled_at = network.now
             # The cluster must settle despite background packet loss. Stability is checked without loss,
             # because enough of it occasionally loses a token.
@@ -334,6 +336,15 @@ class Simulation:
             until = formed + network.history.takeover_time + reset_time + self._usual_token
             network.run(max(network.now, until), self.events_max)
             self._settle(network.now + SETTLE_ROUNDS * round_time)
+
+    def _await_checkpoints(self) -> bool:
+        """Extend the deadline once if calls wait for the checkpoint of a dead node. Return True if settled.
+        """
+        history = self.network.history
+        if not any(node.awaits_checkpoint for node in self.network.nodes.values()):
+            return False
+        history.must_settle_by += PROMISED_WAIT * (1 + CLOCK_TOLERANCE)
+        return self._settle(history.must_settle_by)
 
     def _drain_work(self, round_time: float) -> bool:
         """Extend the deadline while client calls keep returning, or a long message is being sent, as on a

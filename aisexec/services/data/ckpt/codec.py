@@ -15,6 +15,7 @@ from aisexec.services.base.precedence import QuorateChange
 from aisexec.services.base.serials import SERIAL_MAX
 from aisexec.services.data.ckpt.messages import (
     SERVICE,
+    Absence,
     CheckpointId,
     Complete,
     DataPart,
@@ -44,11 +45,11 @@ from aisexec_ipc.layouts.ckpt import CKPT_ATTRIBUTES, CkptAttributes
 from aisexec_ipc.layouts.sa import NAME_MAX
 
 PROTOCOL_VERSION: Final = 2
-"""The protocol version, which ends every digest. Outdated releases send a lower one or none."""
+"""The protocol version, which is in every digest. Outdated releases send a lower one or none."""
 
 HASH_SIZE: Final = 16
 _IDLE_MAX: Final = 1e10
-"""The longest idle time, in seconds, that is accepted in a checkpoint's metadata."""
+"""The longest idle time or wait, in seconds, that is accepted in a checkpoint's metadata."""
 
 
 # In these layouts, `creator` and `created` are the two fields of a CheckpointId.
@@ -107,6 +108,7 @@ _UPLOAD = struct.Struct("<QQQ")
 _DIGEST = struct.Struct(f"<{HASH_SIZE}sQII")
 _OPEN = struct.Struct("<IQI")
 _DIGEST_END = struct.Struct(f"<?{HASH_SIZE}sB")
+_ABSENCE = struct.Struct("<IQ??dHH")
 _FIXED = struct.Struct("<IQIIQqQdQI" + CKPT_ATTRIBUTES.format + "HH")
 _COUNT = struct.Struct("<IQ")
 _QUORATE_CHANGE = struct.Struct("<QQ")
@@ -215,7 +217,27 @@ def pack_digest(digest: Digest) -> bytes:
     head = _DIGEST.pack(digest.heads_hash, digest.serial, len(digest.members), len(digest.opens))
     nodes = struct.pack(f"<{len(digest.members)}I", *sorted(digest.members))
     opens = b"".join(_OPEN.pack(*ident, count) for ident, count in digest.opens.items())
-    return head + nodes + opens + _DIGEST_END.pack(digest.quorate, digest.changes_hash, PROTOCOL_VERSION)
+    end = _DIGEST_END.pack(digest.quorate, digest.changes_hash, PROTOCOL_VERSION)
+    return b"".join((head, nodes, opens, end, *map(_pack_absence, digest.absences)))
+
+
+def _pack_absence(one: Absence) -> bytes:
+    fixed = _ABSENCE.pack(*one.id, one.unlinked, one.durable, one.remaining, len(one.name), len(one.holders))
+    return fixed + one.name + struct.pack(f"<{len(one.holders)}I", *sorted(one.holders))
+
+
+def _unpack_absences(body: Buffer, at: int) -> Iterator[Absence]:
+    while at < len(body):
+        creator, created, unlinked, durable, remaining, name_size, count = _ABSENCE.unpack(
+            payload(body, at, _ABSENCE.size)
+        )
+        if name_size > NAME_MAX or not 0.0 <= remaining <= _IDLE_MAX:
+            raise BadMessageError(f"checkpoint name size {name_size} or wait of {remaining} s is invalid")
+        name = payload(body, at + _ABSENCE.size, name_size)
+        at += _ABSENCE.size + name_size
+        holders = frozenset(struct.unpack(f"<{count}I", payload(body, at, 4 * count)))
+        at += 4 * count
+        yield Absence(CheckpointId(creator, created), name, unlinked, durable, remaining, holders)
 
 
 def unpack_digest(body: Buffer) -> Digest:
@@ -229,7 +251,8 @@ def unpack_digest(body: Buffer) -> Digest:
     quorate, changes_hash, _ = _DIGEST_END.unpack(payload(body, end, _DIGEST_END.size))
     members = frozenset(struct.unpack(f"<{node_count}I", nodes))
     counts = {CheckpointId(nodeid, number): count for nodeid, number, count in _OPEN.iter_unpack(opens)}
-    return Digest(heads_hash, serial, members, counts, quorate, changes_hash)
+    absences = tuple(_unpack_absences(body, end + _DIGEST_END.size))
+    return Digest(heads_hash, serial, members, counts, quorate, changes_hash, absences)
 
 
 def pack_quorate_change(change: QuorateChange) -> bytes:

@@ -14,6 +14,8 @@ and the protocol is in docs/protocol/services.md.
     state, registry, ops          checkpoints, and the effect of operations on them
     expiry                        expiration and retention timers
     heads, sync, merge, adoption  merging after a ring change
+    redirection                   handles and pending operations across a merge
+    missing                       checkpoints that only absent nodes may have
     quorum                        which changes were made under quorum
     transfer, receiver            state transfer to nodes with an incomplete copy
     persistence, records          durable checkpoints
@@ -28,6 +30,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import ClassVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
+from aisexec.services.base.messages import LEVEL_1_13_0
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.data.ckpt import codec
@@ -47,11 +50,13 @@ from aisexec.services.data.ckpt.messages import (
     OperationHeader,
     epoch_of,
 )
+from aisexec.services.data.ckpt.missing import Missing
 from aisexec.services.data.ckpt.ops import NOT_EXIST, OPERATIONS, Operation, new_expiration
 from aisexec.services.data.ckpt.outbox import Outbox, Undecided
 from aisexec.services.data.ckpt.persistence import Persistence, is_being_transferred
 from aisexec.services.data.ckpt.quorum import Quorum
 from aisexec.services.data.ckpt.records import touched
+from aisexec.services.data.ckpt.redirection import Redirection
 from aisexec.services.data.ckpt.registry import Registry
 from aisexec.services.data.ckpt.requests import Requests
 from aisexec.services.data.ckpt.scheduler import Scheduler
@@ -60,6 +65,8 @@ from aisexec.services.data.ckpt.sync import Exchange
 from aisexec.services.data.ckpt.transfer import Transfer
 from aisexec.services.data.ckpt.uploads import function_of
 from aisexec.services.durable.engine import Durable
+from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import LOG_WARNING, Configuration, RingId
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.ckpt import (
@@ -102,25 +109,35 @@ class Ckpt(Service):
     socket: ClassVar[str | None] = SERVICE_NAME
     syncs: ClassVar[bool] = True
 
-    def __init__(self, context: Context, durable: Durable | None = None) -> None:
+    def __init__(
+        self, context: Context, durable: Durable | None = None, ledger: Ledger | None = None
+    ) -> None:
         super().__init__(context)
         self.registry = Registry(context.slices.free)
         self._outbox = Outbox(context)
-        self._scheduler = Scheduler(context)
+        self._ledger = ledger
+        self._missing = Missing(context, self.registry, self._is_off)
+        if ledger is not None:
+            ledger.subscribe(self._missing.review)
+        self._scheduler = Scheduler(context, self._missing)
         limits = read_limits(context.map)
         self._requests = Requests(context, self._scheduler, self.registry, self._outbox, limits)
+        self._redirection = Redirection(self.registry.table, self._requests, self._outbox)
         self._uploads = self._requests.uploading.uploads
         self._outbox.safe = read_guarantee(context.map)
         self._expiry = Expiry(context, self.registry.table, self._submit_expiry)
         self._transfer = Transfer(context, self.registry, self._outbox, self._expiry, self._on_transferred)
         self._sender, self._receiver = self._transfer.sender, self._transfer.receiver
         self._scheduler.on_client_waiting = self._transfer.on_client_waiting
+        self.registry.on_fetch_cancelled = self._on_fetch_cancelled
+        self._transfer_awaited_until = 0.0
         self._persistence: Persistence | None = None
         """The persistence layer, or None if the node has no durable-state service."""
         if durable is not None:
             self._persistence = self._requests.persistence = self._scheduler.persistence = Persistence(
                 context, self.registry, self._outbox, durable, self._answer_deferred, self._scheduler.resume
             )
+            self._persistence.on_writable = self._missing.review
         self._quorum = Quorum(context, self.registry)
         self._exchange = Exchange(context, RingId(0, 0))
         self._merging: Iterator[bool] | None = None
@@ -128,7 +145,19 @@ class Ckpt(Service):
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
-        return cls(context, cast("Durable | None", others.get(Durable.id)))
+        durable = cast("Durable | None", others.get(Durable.id))
+        return cls(context, durable, cast("Ledger | None", others.get(Ledger.id)))
+
+    def _is_off(self, nodeid: int) -> bool:
+        """Return True if an absent node was fenced, is confirmed to be off, or has announced its exit."""
+        return self._ledger is not None and self._ledger.decision.has_left(nodeid, Use.DURABLE)
+
+    @property
+    def awaited_until(self) -> float:
+        """When a local client last waited for a checkpoint that this node lacks. It is `now` meanwhile."""
+        if any(checkpoint.waiting for checkpoint in self._receiver.incomplete):
+            return self.context.now
+        return max(self._transfer_awaited_until, self._missing.waited_until)
 
     @property
     def is_absent(self) -> bool:
@@ -206,6 +235,7 @@ class Ckpt(Service):
 
     def on_quorum_changed(self) -> None:
         self._quorum.announce()
+        self._missing.review()
 
     # ------------------------------------------------------------- executive messages
 
@@ -334,7 +364,7 @@ class Ckpt(Service):
         if checkpoint is None or self._outbox.epoch < 0 or table.get(checkpoint.id) is checkpoint:
             self._outbox.repeat(pending)
         else:
-            self._requests.on_applied(pending, CsError.NOT_EXIST)
+            self._requests.on_applied(pending, CsError.BAD_HANDLE)
 
     def _target(self, nodeid: int, message: bytes) -> tuple[Checkpoint | None, OperationHeader]:
         """Return an operation's checkpoint (None if the operation was discarded) and its header."""
@@ -482,15 +512,29 @@ class Ckpt(Service):
     def _on_transferred(self, checkpoint: Checkpoint) -> None:
         """Serve the clients that were waiting for a checkpoint's transfer to this node."""
         waiting, checkpoint.waiting = sorted(checkpoint.waiting), set()
+        if waiting:
+            self._transfer_awaited_until = self.context.now
         self._scheduler.retry(waiting)
         if self._persistence is not None and checkpoint.durable:
             self._persistence.on_transfer_complete()
+
+    def _on_fetch_cancelled(self) -> None:
+        """Finish catching up if the deleted checkpoint was the last one that this node lacked."""
+
+        def resume() -> None:
+            if not (self._outbox.closed or self._outbox.transitional):  # otherwise the next sync does it
+                self._transfer.on_fetch_cancelled()
+                if self._persistence is not None:
+                    self._persistence.on_transfer_complete()
+
+        self.context.call_later(0.0, resume)  # the deletion has yet to be applied and journalled
 
     # ------------------------------------------------------------- synchronisation
 
     def on_configuration(self, change: Configuration) -> None:
         """Handle a ring change. Until the next sync ends, members may deliver different operations."""
         self._quorum.end()
+        self._missing.stop()
         self._outbox.transitional = True
         if self._persistence is not None:
             self._persistence.stop()
@@ -523,13 +567,22 @@ class Ckpt(Service):
 
     def _digest(self, hashed: bytes, changes: bytes) -> Digest:
         here = self.context.nodeid
-        opens = {
-            checkpoint.id: checkpoint.opens[here]
-            for checkpoint in self.registry.table
-            if here in checkpoint.opens
-        }
+        absences = self._missing.before_merge(self._uncertain())
+        if self.context.protocol_level < LEVEL_1_13_0:
+            absences = ()
+        opens = self._redirection.count_detached()
+        opens.update({one.id: one.opens[here] for one in self.registry.table if here in one.opens})
         serial, members = self._outbox.next_serial(), self.context.members_with(SERVICE)
-        return Digest(hashed, serial, members, opens, self.context.quorate, changes)
+        return Digest(hashed, serial, members, opens, self.context.quorate, changes, absences)
+
+    def _uncertain(self) -> Iterator[Checkpoint]:
+        """Yield the checkpoints that are incomplete, or open without taking part in the merge."""
+        table = self.registry.table
+        yield from (checkpoint for checkpoint in table if checkpoint.incoming is not None)
+        is_authoritative = self._persistence is None or self._persistence.is_authoritative
+        for checkpoint in self._redirection.open_checkpoints():
+            if checkpoint.durable and not (is_authoritative and table.get(checkpoint.id) is not None):
+                yield checkpoint
 
     def _on_sync_part(self, nodeid: int, message: bytes) -> None:
         self._exchange.on_message(nodeid, message)
@@ -551,7 +604,12 @@ class Ckpt(Service):
         mark = self._ring_seq
         adopt(self.registry, result, nodeid=here, members=aisexec_members, mark=mark, now=self.context.now)
         self._log_conflicts(result.warnings)
-        self._redirect(result.moved)
+        self._missing.on_merged(
+            self._exchange.absences,
+            aisexec_members,
+            lambda absence: self._redirection.successor(absence, result.moved) is not None,
+        )
+        self._redirection.on_merged(result.moved)
         yield False
         self._expiry.aisexec_members = aisexec_members
         for checkpoint in table:
@@ -573,26 +631,10 @@ class Ckpt(Service):
                 LOG_WARNING, f"{len(warnings) - CKPT_CONFLICTS_LOGGED_MAX} more merge conflicts not logged"
             )
 
-    def _redirect(self, moved: Mapping[CheckpointId, CheckpointId]) -> None:
-        """Update client handles and pending operations whose checkpoint the merge has replaced."""
-        table = self.registry.table
-
-        def successor(old: Checkpoint | None) -> Checkpoint | None:
-            return None if old is None else table.get(_last(moved, old.id))
-
-        for user in self._requests.users.values():
-            for handle in user.handles.values():
-                handle.move_to(successor(handle.checkpoint))
-        for pending in list(self._outbox):
-            if pending.checkpoint is not None:
-                pending.checkpoint = successor(pending.checkpoint)
-                if pending.checkpoint is None:
-                    self._outbox.drop(pending)
-                    self._requests.on_applied(pending, CsError.NOT_EXIST)
-
     def on_synchronised(self) -> None:
         """Answer the operations that survived the merge, and resume normal traffic."""
         self._quorum.begin(self._ring_seq, self._exchange.quorate)
+        self._missing.on_synchronised()
         undecided, self._outbox.undecided = self._outbox.undecided, []
         self._outbox.closed = self._outbox.transitional = False
         for request in undecided:
@@ -618,14 +660,6 @@ def _size(function: int) -> int:
     if function in BARE:
         return CKPT_OP.size
     return CKPT_OP.size + CALLS[CkptRequest(function)].request.size
-
-
-def _last(moved: Mapping[CheckpointId, CheckpointId], ident: CheckpointId) -> CheckpointId:
-    for _ in moved:
-        if ident not in moved:
-            break
-        ident = moved[ident]
-    return ident
 
 
 def _name_in(name: SaName) -> bytes:

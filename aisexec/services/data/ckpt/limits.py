@@ -47,8 +47,14 @@ CKPT_HEADS_PER_VISIT: Final = 256
 CKPT_TOMBSTONES_MAX: Final = 256
 """Maximum number of tombstones. They keep rejoining nodes from restoring deleted checkpoints."""
 
+CKPT_MISSING_SECONDS: Final = 30.0
+"""The time with quorum for which calls wait for a plain checkpoint that only absent nodes may have."""
+
+CKPT_MISSING_MAX: Final = 16_384
+"""Maximum number of missing checkpoints that a node tells the other members of, or learns of from them."""
+
 CKPT_CONFLICTS_LOGGED_MAX: Final = 50
-"""Maximum number of merge conflicts that one sync logs."""
+"""Maximum number of merge conflicts, or of missing checkpoints, that are logged together."""
 
 CKPT_QUEUE_MAX: Final = 256
 """Maximum number of queued requests of one connection."""

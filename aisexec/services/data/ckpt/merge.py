@@ -107,9 +107,6 @@ def merge(
                 chosen.update(_choose_versions({head_id: candidates}, serials, result))
             if head_id in chosen:
                 result.moved[owner] = head_id
-    for ident in sorted(live.keys() - chosen.keys() - result.moved.keys()):
-        name = live[ident][0].head.name
-        result.warnings.append(f"Checkpoint {_shown(name)} is lost: no remaining node has a complete copy")
     durable = {head.id for group in groups for head in group.heads if head.flags & DURABLE}
     for ident in durable & chosen.keys():
         head = chosen[ident].head
@@ -286,13 +283,13 @@ def _users(
 ) -> dict[CheckpointId, Opens]:
     users: dict[CheckpointId, Opens] = {}
     for ident, counts in opens.items():
-        into = users.setdefault(_final(ident, moved), {})
+        into = users.setdefault(final_id(ident, moved), {})
         for nodeid, count in counts.items():
             into[nodeid] = into.get(nodeid, 0) + count
     return users
 
 
-def _final(ident: CheckpointId, moved: Mapping[CheckpointId, CheckpointId]) -> CheckpointId:
+def final_id(ident: CheckpointId, moved: Mapping[CheckpointId, CheckpointId]) -> CheckpointId:
     """Follow a chain of replacements to its end."""
     seen = {ident}
     while (ident := moved.get(ident, ident)) not in seen:
@@ -300,25 +297,27 @@ def _final(ident: CheckpointId, moved: Mapping[CheckpointId, CheckpointId]) -> C
     return ident
 
 
-def _shown(name: bytes) -> str:
+def quoted(name: bytes) -> str:
+    """Format a checkpoint's name for the log."""
     return repr(name.decode("utf-8", "backslashreplace"))
 
 
-def _nodes(nodes: Iterable[int]) -> str:
+def listed_nodes(nodes: Iterable[int]) -> str:
+    """Format node ids for the log."""
     listed = " ".join(map(str, sorted(nodes)))
     return f"node {listed}" if " " not in listed else f"nodes {listed}"
 
 
 def _deletion_warning(kept: Kept) -> str:
     return (
-        f"Checkpoint {_shown(kept.head.name)} was deleted under quorum during a partition: dropped the copy"
-        f" of {_nodes(kept.nodes)}"
+        f"Checkpoint {quoted(kept.head.name)} was deleted under quorum during a partition: dropped the copy"
+        f" of {listed_nodes(kept.nodes)}"
     )
 
 
 def _conflict_warning(best: _Candidate, conflicting: Sequence[_Candidate], what: str) -> str:
     dropped = frozenset[int]().union(*(c.nodes for c in conflicting if c is not best))
     return (
-        f"Checkpoint {_shown(best.head.name)} {what} in several partitions: kept the copy of"
-        f" {_nodes(best.nodes)}, dropped the copy of {_nodes(dropped)}"
+        f"Checkpoint {quoted(best.head.name)} {what} in several partitions: kept the copy of"
+        f" {listed_nodes(best.nodes)}, dropped the copy of {listed_nodes(dropped)}"
     )

@@ -104,6 +104,19 @@ class SyncPart(NamedTuple):
     body: Buffer
 
 
+class Absence(NamedTuple):
+    """A checkpoint of which a node has no usable copy: see aisexec.services.data.ckpt.missing."""
+
+    id: CheckpointId
+    name: bytes
+    unlinked: bool
+    durable: bool
+    remaining: float
+    """The seconds with quorum for which a plain checkpoint is still awaited."""
+    holders: frozenset[int]
+    """The nodes that had the checkpoint or were fetching it, and have not returned without it."""
+
+
 class Digest(NamedTuple):
     """A summary of one node's checkpoints. Every node sends one during synchronisation."""
 
@@ -117,6 +130,8 @@ class Digest(NamedTuple):
     quorate: bool
     changes_hash: bytes
     """A hash of the `quorate_change` of every checkpoint. `heads_hash` leaves that field out."""
+    absences: Sequence[Absence] = ()
+    """The checkpoints that the sender misses, or will miss unless another member has them."""
 
 
 # The flags of a head are plain ints, because an IntFlag would dominate the time of a sync.

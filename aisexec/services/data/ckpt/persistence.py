@@ -97,6 +97,8 @@ class Persistence(BasePersistence):
         self._waiting: deque[Waiting] = deque()
         self._readers: deque[tuple[int, int]] = deque()
         """The deferred reads, as pairs of the position that must be committed and the client's id."""
+        self.on_writable: Callable[[], None] = lambda: None
+        """Called when durable state resumes."""
         self._was_writable = False
         """True once durable state has been writable since the daemon started."""
         registry.is_writable, registry.on_removed = lambda: service.is_writable, self.removed
@@ -332,6 +334,7 @@ class Persistence(BasePersistence):
             for entry in self._waiting
         )
         self._readers = deque((min(at, position), client) for at, client in self._readers)
+        self.on_writable()
 
     def compare(self) -> Iterator[None]:
         table, examined = self._registry.table, 0

@@ -38,6 +38,8 @@ class Registry:
         """Returns True if durable checkpoints may be changed or deleted."""
         self.on_removed: Callable[[Checkpoint], None] = lambda checkpoint: None
         """Called when a durable checkpoint is deleted."""
+        self.on_fetch_cancelled: Callable[[], None] = lambda: None
+        """Called when a checkpoint is deleted while this node is fetching it."""
 
     def count(self) -> None:
         """Recompute `sections` and `bytes`."""
@@ -154,6 +156,8 @@ class Registry:
         """Delete a checkpoint and leave a tombstone."""
         if checkpoint.durable:
             self.on_removed(checkpoint)
+        if checkpoint.incoming is not None:
+            self.on_fetch_cancelled()
         self.table.remove(checkpoint)
         self.sections -= len(checkpoint.sections)
         self.bytes -= checkpoint.used

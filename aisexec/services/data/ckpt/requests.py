@@ -111,9 +111,10 @@ class Requests:
         self.uploading.abort(user.id)
         for handle in user.handles.values():
             self._following.remove(handle)
-            self._release(None, handle.checkpoint)
+            self.release(None, handle.checkpoint)
 
-    def _release(self, user: User | None, checkpoint: Checkpoint | None) -> None:
+    def release(self, user: User | None, checkpoint: Checkpoint | None) -> None:
+        """Lower a checkpoint's open count on all nodes."""
         if checkpoint is not None:
             self._outbox.submit(Pending(user, CkptRequest.CHECKPOINT_CLOSE, checkpoint, b""))
 
@@ -159,6 +160,8 @@ class Requests:
             return CsError.INVALID_PARAM
         if len(user.handles) + len(user.opening) >= self.limits.opens:
             return CsError.NO_RESOURCES
+        if self._scheduler.missing.refuses_name(name):
+            return CsError.TRY_AGAIN
         registry = self._registry
         is_new = flags & CkptOpenFlag.CREATE and registry.table.named(name) is None
         if is_new and len(registry.table) >= self.limits.checkpoints:
@@ -178,15 +181,27 @@ class Requests:
             self._context.respond(user.id, responses.DONE[CkptRequest.CHECKPOINT_CLOSE])
         else:
             user.busy = True
-            self._release(user, handle.checkpoint)
+            self.release(user, handle.checkpoint)
 
     def _unlink(self, user: User, message: bytes) -> None:
         name = _name(CKPT_UNLINK_REQUEST.unpack(message).name)
         if name is None:
             self._scheduler.refuse(user, message, CsError.INVALID_PARAM)
+        elif self._scheduler.missing.refuses_name(name):
+            self._scheduler.refuse(user, message, CsError.TRY_AGAIN)
         else:
             user.busy = True
             self._outbox.submit(Pending(user, CkptRequest.CHECKPOINT_UNLINK, None, message))
+
+    def names_missing(self, pending: Pending) -> bool:
+        """Return True if an open or an unlink was accepted before its checkpoint went missing."""
+        if pending.function == CkptRequest.CHECKPOINT_UNLINK:
+            name = CKPT_UNLINK_REQUEST.unpack(pending.request).name
+        elif pending.function in (CkptRequest.CHECKPOINT_OPEN, CkptRequest.CHECKPOINT_OPEN_ASYNC):
+            name = CKPT_OPEN_REQUEST.unpack(pending.request).name
+        else:
+            return False
+        return self._scheduler.missing.refuses_name(name_of(name))
 
     def _submit(self, user: User, checkpoint: Checkpoint, message: bytes) -> None:
         user.busy = True
@@ -347,7 +362,7 @@ class Requests:
         if user is None:
             return
         if user.id not in self.users:
-            self._release(None, opened)
+            self.release(None, opened)
             if pending.function == CkptRequest.UPLOAD:  # the first piece can be delivered after the hang-up
                 self.uploading.abort(user.id)
             return

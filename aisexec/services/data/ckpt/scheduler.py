@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 from aisexec.services.base.service import Context
 from aisexec.services.data.ckpt.limits import CKPT_QUEUE_BYTES_MAX, CKPT_QUEUE_MAX
+from aisexec.services.data.ckpt.missing import Missing
 from aisexec.services.data.ckpt.persistence import Persistence
 from aisexec.services.data.ckpt.responses import write_response
 from aisexec.services.data.ckpt.state import Checkpoint
@@ -27,8 +28,9 @@ _WRITE = int(CkptOpenFlag.WRITE)  # an int is faster than the flag
 class Scheduler:
     """Queues the requests of the local clients, and defers those that wait for a transfer or a commit."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, missing: Missing) -> None:
         self._context = context
+        self.missing = missing
         self.users: dict[int, User] = {}
         self.handlers: dict[int, Handler] = {}
         """The handler of each request, which also serves it after it has been queued or deferred."""
@@ -145,8 +147,9 @@ class Scheduler:
             self.refuse(user, message, CsError.BAD_HANDLE)
         elif flags & ~handle.flags:
             self.refuse(user, message, CsError.ACCESS)
-        elif handle.checkpoint is None:
-            self.refuse(user, message, CsError.NOT_EXIST)
+        elif handle.checkpoint is None:  # NOT_EXIST would mean that a section is missing
+            error = CsError.TRY_AGAIN if self.missing.refuses(handle.id) else CsError.BAD_HANDLE
+            self.refuse(user, message, error)
         elif complete and handle.checkpoint.incoming is not None:
             self._defer(user, handle.checkpoint, message)
         elif not handle.checkpoint.durable or self._admits(user, handle.checkpoint, message, flags & _WRITE):

@@ -27,6 +27,7 @@ from aisexec.services.data.ckpt.messages import (
     COMPLETE,
     DELETED,
     NO_CHECKPOINT,
+    Absence,
     CheckpointId,
     Digest,
     Head,
@@ -147,6 +148,11 @@ class Exchange:
     def quorate(self) -> frozenset[int]:
         """The nodes whose digests report quorum."""
         return frozenset(nodeid for nodeid, digest in self._digests.items() if digest.quorate)
+
+    @property
+    def absences(self) -> Iterator[Absence]:
+        """The checkpoints that the members have reported as missing or incomplete."""
+        return (absence for digest in self._digests.values() for absence in digest.absences)
 
     def _has_all_digests(self) -> bool:
         return bool(self.members) and self.members <= self._digests.keys()

@@ -68,6 +68,16 @@ class Transfer:
         if not self._outbox.closed:
             self.receiver.advance()
 
+    def on_fetch_cancelled(self) -> None:
+        """Continue with the other checkpoints, after one was deleted during its transfer."""
+        had_work = bool(self.receiver.incomplete)
+        self.receiver.advance()
+        if had_work and not self.receiver.incomplete:
+            self._log_completion()
+
+    def _log_completion(self) -> None:
+        self._context.log(LOG_INFO, "All checkpoints are complete on this node")
+
     def _requested(self, ident: CheckpointId, epoch: int, tag: Tag) -> Checkpoint | None:
         """Return the checkpoint that a fetch request names, or None if it is deleted or the epoch is over."""
         if epoch != self._outbox.epoch:
@@ -143,7 +153,7 @@ class Transfer:
             receiver.incomplete = [one for one in receiver.incomplete if one is not checkpoint]
             self._notify_complete(checkpoint)
             if not receiver.incomplete:
-                self._context.log(LOG_INFO, "All checkpoints are complete on this node")
+                self._log_completion()
         receiver.advance()
 
 

@@ -15,17 +15,28 @@ from aisexec.services.data.ckpt.state import Checkpoint
 class Handle:
     """A client's handle of an open checkpoint."""
 
-    __slots__ = ("checkpoint", "flags", "follower")
+    __slots__ = ("_was_durable", "checkpoint", "flags", "follower", "id")
 
     def __init__(self, checkpoint: Checkpoint, flags: int) -> None:
         self.checkpoint: Checkpoint | None = checkpoint
-        """The open checkpoint, or None if all nodes with a complete copy of it have been lost."""
+        """The open checkpoint, or None while no member has a complete copy of it."""
+        self.id = checkpoint.id
+        """The checkpoint's id. It outlasts `checkpoint`, so a later merge can attach the handle again."""
+        self._was_durable = False
         self.flags = flags
         self.follower: Follower | None = None
 
+    @property
+    def durable(self) -> bool:
+        """True if the checkpoint is durable, or was when this node last had it."""
+        return self._was_durable if self.checkpoint is None else self.checkpoint.durable
+
     def move_to(self, checkpoint: Checkpoint | None) -> None:
         """Use the copy of the checkpoint that a merge has chosen."""
+        self._was_durable = self.durable
         self.checkpoint = checkpoint
+        if checkpoint is not None:
+            self.id = checkpoint.id
         if self.follower is not None:
             self.follower.attach(checkpoint)
 

@@ -42,10 +42,9 @@ def _check_end(stay: SyncPeriod, latest: Latest, writes: Writes) -> None:
     if end is None:
         return
     for (pid, number, key), write in latest.items():
-        ident = end.content.handles.get((pid, number))
-        if ident is None:
+        if (pid, number) not in end.content.handles:
             continue  # the client has closed the checkpoint
-        held: CheckpointSnapshot | None = end.content.checkpoints.get(ident)
+        held: CheckpointSnapshot | None = end.content.checkpoints.get(end.content.handles[pid, number])
         if held is None:
             raise Violation(PROPERTY, f"{write.program} has the missing {write.name!r} open", (end,))
         section = held.sections.get(key)

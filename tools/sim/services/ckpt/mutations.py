@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Any
 
 from aisexec.services.data.ckpt import codec, expiry, merge, persistence
 from aisexec.services.data.ckpt import engine as ckpt
 from aisexec.services.data.ckpt.follower import Follower
+from aisexec.services.data.ckpt.missing import Missing
 from aisexec.services.data.ckpt.ops import DONE, OPERATIONS
 from aisexec.services.data.ckpt.reading import Reading
+from aisexec.services.data.ckpt.redirection import Redirection
 from aisexec.services.data.ckpt.requests import Requests
+from aisexec.services.data.ckpt.scheduler import Scheduler
 from aisexec.services.data.ckpt.state import includes
 from aisexec.services.data.ckpt.uploading import Uploading
+from aisexec.services.data.ckpt.user import Handle
 from aisexec.services.durable import agreement, view_change
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.ckpt import CKPT_OVERWRITE_REQUEST, CkptRequest
@@ -154,6 +159,49 @@ def _ckpt_read_unpinned() -> Patches:
 @mutation("ckpt-upload-kept", "the pieces of a dead client are never freed", "left behind")
 def _ckpt_upload_kept() -> Patches:
     return [(Uploading, "abort", lambda self, client: None)]
+
+
+@mutation("ckpt-handle-stays-dead", "a handle is not attached again when its checkpoint returns",
+          "checkpoint handles")  # fmt: skip
+def _ckpt_handle_stays_dead() -> Patches:
+    exact = Handle.move_to
+
+    def move_to(self: Handle, checkpoint: Any) -> None:
+        exact(self, None if self.checkpoint is None else checkpoint)
+
+    return [(Handle, "move_to", move_to)]
+
+
+@mutation("ckpt-missing-is-empty", "a node answers for a checkpoint that it lacks as for a missing section",
+          "durable checkpoints", "checkpoint handles", profile="power")  # fmt: skip
+def _ckpt_missing_is_empty() -> Patches:
+    exact = Scheduler.usable
+
+    def usable(self: Scheduler, user: Any, message: bytes, handle: Any, *more: Any, **options: Any) -> Any:
+        if handle is None or handle.checkpoint is not None:
+            return exact(self, user, message, handle, *more, **options)
+        self.refuse(user, message, CsError.NOT_EXIST)
+        return None
+
+    return [(Scheduler, "usable", usable)]
+
+
+@mutation("ckpt-missing-is-lost", "calls do not wait for a checkpoint that an absent node has",
+          "checkpoint handles")  # fmt: skip
+def _ckpt_missing_is_lost() -> Patches:
+    return [(Missing, "_is_lost", lambda self, absence, has_quorum: True)]
+
+
+@mutation("ckpt-missing-name-free", "an open replaces a checkpoint that an absent node has",
+          "checkpoint handles")  # fmt: skip
+def _ckpt_missing_name_free() -> Patches:
+    return [(Missing, "refuses_name", lambda self, name: False)]
+
+
+@mutation("ckpt-waiting-not-open", "a handle that waits for its checkpoint does not count as open",
+          "references")  # fmt: skip
+def _ckpt_waiting_not_open() -> Patches:
+    return [(Redirection, "count_detached", lambda self: Counter())]
 
 
 @mutation("durable-answers-early", "durable changes are acknowledged before they are on any disk",

@@ -1,6 +1,7 @@
 """Checks that a node with writable durable state has every acknowledged write to a durable checkpoint.
 
-Two partitions thus cannot resume from different states: one would lack the other's acknowledged writes.
+Two partitions thus cannot resume from different states: one would lack the other's acknowledged writes. Nor
+does any node, with or without writable state, answer a read as if an acknowledged section did not exist.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from aisexec_ipc.errors import CsError
 from aisexec_tools.sim.checkers.calls import Call, programs, snapshots_of, snapshots_since
 from aisexec_tools.sim.checkers.index import name
 from aisexec_tools.sim.checkers.standing import must_have_durable_state
+from aisexec_tools.sim.checkers.sync_periods import sync_periods
 from aisexec_tools.sim.cluster.history import History, Snapshot, Started, Violation
 from aisexec_tools.sim.services.ckpt.snapshot import CheckpointSnapshot
 from aisexec_tools.sim.services.ckpt.writes import FOREVER, Write, Writes
@@ -38,6 +40,24 @@ def check(history: History) -> None:
         if record.content.is_writable:
             kept = [write for write in answered if not is_removed(write, removals, record.at)]
             _check(record, since, kept, writes)
+    _check_reads(history, answered, removals, writes)
+
+
+def _check_reads(history: History, answered: list[Write], removals: list[Call], writes: Writes) -> None:
+    """Check that no read misses a section that was acknowledged before the reader's ring was synchronised."""
+    synchronised = {id(record): since for record, since in snapshots_since(history, "ckpt")}
+    snapshots = snapshots_of(history, "ckpt", "leaving", "in step", "end")
+    lasting = {one.name for record in snapshots for one in record.content.checkpoints.values() if one.durable}
+    lasting -= {call.about[0 if call.request == "ckpt.unlink" else 1] for call in removals}
+    for stay in sync_periods(history, "ckpt"):
+        since = synchronised[id(stay.begin)]
+        latest = {(write.name, write.key): write for write in answered if write.call.until < since}
+        for program, call in stay.answered:
+            if call.request != "ckpt.read" or call.answer is None or call.answer.error != CsError.NOT_EXIST:
+                continue
+            write = latest.get(call.about[1:3]) if call.about[1] in lasting else None
+            if write is not None and call.called.at > since and (why := writes.lost(write, None, call.until)):
+                raise Violation(PROPERTY, f"{program} reads: {why}", (write.call.called, call.called))
 
 
 def has_lost_all_disks(history: History) -> bool:

@@ -41,7 +41,7 @@ class ServiceSnapshot(NamedTuple):
 
     checkpoints: Mapping[tuple[int, int], CheckpointSnapshot]
     handles: Mapping[Handle, tuple[int, int] | None]
-    """The checkpoint id behind each local handle, or None if all complete copies were lost."""
+    """The checkpoint id behind each local handle, or None if no member has a complete copy."""
     clock: int
     """The node's wall clock in nanoseconds."""
     keeps_idle: bool = False
@@ -53,6 +53,13 @@ class ServiceSnapshot(NamedTuple):
     """The number of unfinished uploads that the node keeps for the clients of all nodes."""
     pins: int = 0
     """The number of local clients for which the node keeps pinned sections."""
+    is_awaiting: bool = False
+    """True if the node has refused a call for a checkpoint that an absent node may still bring back."""
+
+
+def is_awaiting(engine: Ckpt) -> bool:
+    """Return True if calls wait for a checkpoint of which no member has a complete copy."""
+    return bool(engine._missing._wanted)
 
 
 def hold(engine: Ckpt, pids: Mapping[int, int]) -> ServiceSnapshot:
@@ -85,7 +92,8 @@ def hold(engine: Ckpt, pids: Mapping[int, int]) -> ServiceSnapshot:
     uploads = sum(map(len, engine._uploads.by_node.values()))
     pins = len(engine._requests.reading.pins.by_client)
     keeps_idle = engine.registry.keeps_idle
-    return ServiceSnapshot(checkpoints, handles, clock, keeps_idle, goes_on, deleted, uploads, pins)
+    awaits = is_awaiting(engine)
+    return ServiceSnapshot(checkpoints, handles, clock, keeps_idle, goes_on, deleted, uploads, pins, awaits)
 
 
 def left_behind(content: ServiceSnapshot, clock: int) -> Iterator[str]:

@@ -8,7 +8,7 @@ import random
 import pytest
 
 from aisexec.services.data.ckpt import receiver
-from aisexec.services.data.ckpt.limits import CKPT_TOMBSTONES_MAX
+from aisexec.services.data.ckpt.limits import CKPT_MISSING_SECONDS, CKPT_TOMBSTONES_MAX
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import ckpt as layouts
 from aisexec_ipc.layouts.ckpt import CkptOpenFlag, CkptRequest
@@ -195,6 +195,8 @@ def test_old_version_is_restored_if_the_only_complete_copy_is_lost() -> None:
     ring = Ring(two, fresh, seq=20)
     ring.step()
     lost = Program(Ring(fresh, seq=24), fresh)
+    assert any("is unavailable" in line for line in lines(fresh))
+    lost.ring.pass_time(CKPT_MISSING_SECONDS)
     assert any("is lost" in line for line in lines(fresh))
     assert lost.open(b"c") == 1
 

@@ -1,0 +1,82 @@
+"""Carries the local clients' handles and pending operations across a merge.
+
+Invariant: after a merge, a checkpoint's open count for this node is the number of its attached handles plus
+its pending closes. A handle without a checkpoint is therefore counted in the digest, in case the merge brings
+its checkpoint back.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+
+from aisexec.services.data.ckpt.merge import final_id
+from aisexec.services.data.ckpt.messages import Absence, CheckpointId
+from aisexec.services.data.ckpt.outbox import Outbox
+from aisexec.services.data.ckpt.requests import Requests
+from aisexec.services.data.ckpt.state import Checkpoint, Table
+from aisexec.services.data.ckpt.user import Handle, Pending
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.ckpt import CkptRequest
+
+Moved = Mapping[CheckpointId, CheckpointId]
+
+
+class Redirection:
+    """Attaches each handle to the copy that a merge has chosen."""
+
+    def __init__(self, table: Table, requests: Requests, outbox: Outbox) -> None:
+        self._table = table
+        self._requests = requests
+        self._outbox = outbox
+        self._counted: list[Handle] = []
+        """The handles without a checkpoint that the last digest has counted."""
+
+    def _handles(self) -> Iterator[Handle]:
+        for user in self._requests.users.values():
+            yield from user.handles.values()
+
+    def open_checkpoints(self) -> Iterator[Checkpoint]:
+        """Yield the checkpoint of each attached handle."""
+        return (handle.checkpoint for handle in self._handles() if handle.checkpoint is not None)
+
+    def count_detached(self) -> Counter[CheckpointId]:
+        """Return the open counts that the table lacks. Loading the journal may have removed checkpoints."""
+        for handle in self._handles():
+            if self._table.get(handle.id) is None:
+                handle.move_to(None)
+        self._fail(lambda one: one.checkpoint is not None and self._table.get(one.checkpoint.id) is None)
+        self._counted = [handle for handle in self._handles() if handle.checkpoint is None]
+        return Counter(handle.id for handle in self._counted)
+
+    def successor(self, old: Handle | Absence | Checkpoint, moved: Moved) -> Checkpoint | None:
+        """Return the checkpoint that continues an old one. A plain namesake never continues a durable one."""
+        new = self._table.get(final_id(old.id, moved))
+        return None if new is None or (old.durable and not new.durable and new.id != old.id) else new
+
+    def on_merged(self, moved: Moved) -> None:
+        """Update the handles and pending operations, and close what the merge has counted needlessly."""
+        handles = set(self._handles())
+        surplus = [handle.id for handle in self._counted if handle not in handles]
+        self._counted = []
+        for handle in self._handles():
+            handle.move_to(self.successor(handle, moved))
+            if handle.checkpoint is None:
+                surplus.append(handle.id)
+        gone = set()
+        for pending in self._outbox:
+            if (old := pending.checkpoint) is not None:
+                pending.checkpoint = self.successor(old, moved)
+                if pending.checkpoint is None:
+                    gone.add(pending)
+                    surplus += [old.id] if pending.function == CkptRequest.CHECKPOINT_CLOSE else []
+        for ident in surplus:
+            self._requests.release(None, self._table.get(final_id(ident, moved)))
+        self._fail(lambda pending: pending in gone or self._requests.names_missing(pending))
+
+    def _fail(self, is_affected: Callable[[Pending], bool]) -> None:
+        """End operations that have had no effect. A repeated call learns whether its checkpoint is lost."""
+        for pending in [pending for pending in self._outbox if is_affected(pending)]:
+            self._outbox.drop(pending)
+            is_close = pending.function == CkptRequest.CHECKPOINT_CLOSE
+            self._requests.on_applied(pending, CsError.OK if is_close else CsError.TRY_AGAIN)
