@@ -253,6 +253,15 @@ class Persistence(BasePersistence):
         if readers:
             self._resume(readers, stored)
 
+    def on_commit_overdue(self) -> None:
+        """Implements `Owner.on_commit_overdue`. An open waits on, since it already counts as open."""
+        waiting, self._waiting = self._waiting, deque()
+        for entry in waiting:
+            if entry.request.creates:
+                self._waiting.append(entry)
+            else:
+                self._answer(entry.request, CsError.TIMEOUT)
+
     def stop(self) -> None:
         """Move the uncommitted operations to the outbox at a ring change. The merge decides which survive."""
         waiting, self._waiting = self._waiting, deque()

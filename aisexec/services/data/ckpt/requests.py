@@ -185,9 +185,10 @@ class Requests:
 
     def _unlink(self, user: User, message: bytes) -> None:
         name = _name(CKPT_UNLINK_REQUEST.unpack(message).name)
+        known = self._registry.table.named(name or b"")
         if name is None:
             self._scheduler.refuse(user, message, CsError.INVALID_PARAM)
-        elif self._scheduler.missing.refuses_name(name):
+        elif self._scheduler.missing.refuses_name(name) or self._is_read_only(known):
             self._scheduler.refuse(user, message, CsError.TRY_AGAIN)
         else:
             user.busy = True
@@ -203,6 +204,12 @@ class Requests:
             return False
         return self._scheduler.missing.refuses_name(name_of(name))
 
+    def _is_read_only(self, checkpoint: Checkpoint | None) -> bool:
+        """Return True if the checkpoint is durable, and a change to it could not be committed now."""
+        if checkpoint is None or not checkpoint.durable or self.persistence is None:
+            return False
+        return not self.persistence.may_change()
+
     def _submit(self, user: User, checkpoint: Checkpoint, message: bytes) -> None:
         user.busy = True
         self._outbox.submit(Pending(user, REQUEST_HEADER.unpack(message).id, checkpoint, message))
@@ -213,6 +220,8 @@ class Requests:
         if checkpoint is not None:
             if request.retention_duration < 0:
                 self._scheduler.refuse(user, message, CsError.INVALID_PARAM)
+            elif self._is_read_only(checkpoint):
+                self._scheduler.refuse(user, message, CsError.TRY_AGAIN)
             else:
                 self._submit(user, checkpoint, message)
 
@@ -346,10 +355,15 @@ class Requests:
         batch = user.batch
         assert batch is not None
         batch.stored[number - 1] = error is CsError.OK
+        batch.has_timed_out |= error is CsError.TIMEOUT
         batch.unanswered -= 1
         if not batch.unanswered:
             user.batch = None
-            self._context.respond(user.id, responses.stored_response(bytes(batch.stored)))
+            if batch.has_timed_out:
+                answer = responses.response(CkptRequest.STORE_SECTIONS, CsError.TIMEOUT, 0)
+            else:
+                answer = responses.stored_response(bytes(batch.stored))
+            self._context.respond(user.id, answer)
             self._scheduler.serve_queued(user)
 
     # Responses.

@@ -65,6 +65,8 @@ class Batch:
     stored: bytearray
     """One byte for each section, which is 1 once it is stored."""
     unanswered: int
+    has_timed_out: bool = False
+    """True if a section has been applied but not committed, which `stored` cannot express."""
 
 
 @dataclass(slots=True)

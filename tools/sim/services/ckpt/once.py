@@ -3,12 +3,14 @@
 The data of every write in a run is unique, so it identifies its call. It must appear in at most one section.
 If the call failed, it must appear in no section and no read. A durable checkpoint may hold such data while it
 is unreadable, until the nodes have decided which changes of a broken ring survive.
+TIMEOUT is no failure in this sense: the change has been applied, and too few disks work to commit it.
 """
 
 from __future__ import annotations
 
 import re
 
+from aisexec_ipc.errors import CsError
 from aisexec_tools.sim.checkers.calls import Call, programs, serial
 from aisexec_tools.sim.checkers.index import index, name
 from aisexec_tools.sim.cluster.history import History, Record, Snapshot, Violation
@@ -29,7 +31,8 @@ def check(history: History) -> None:
     refused: dict[int, Call] = {}
     for program in using:
         for call in program.calls.values():
-            if call.request in _MESSAGE_AT and call.answer is not None and not call.done:
+            has_failed = call.answer is not None and call.answer.error not in (CsError.OK, CsError.TIMEOUT)
+            if call.request in _MESSAGE_AT and has_failed:
                 refused[serial(history, call.about[_MESSAGE_AT[call.request]])] = call
     for record in index(history).for_services:
         if isinstance(record, Snapshot) and record.service == "ckpt":

@@ -301,7 +301,8 @@ class CkptProgram(Caller):
         for place, overwrite in enumerate(_overwrites(pending)):
             # The response gives no reason for a section that was not stored. The library would repeat it.
             is_stored = error == CsError.OK and answer[RESPONSE_HEADER.size + place]
-            super().answered(overwrite, CsError.OK if is_stored else CsError.TRY_AGAIN, b"")
+            failure = CsError.TIMEOUT if error == CsError.TIMEOUT else CsError.TRY_AGAIN
+            super().answered(overwrite, CsError.OK if is_stored else failure, b"")
         if pending.what == "read pinned" or (pending.what == "pin" and error == CsError.OK):
             self._continue_download(pending, error, answer)
         if pending.what == "follow" and error == CsError.OK:
