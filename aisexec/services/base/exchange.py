@@ -1,7 +1,8 @@
 """The state exchange that replicated services run after each membership change.
 
 Every member announces the origin of its state. If the origins differ, the member with the lowest id of each
-origin multicasts its whole state. The service defines the entries and how they are merged.
+origin multicasts its whole state. The service defines the entries and how they are merged. A service that
+merges before its barrier has each sender repeat its announcement, to mark the end of its entries.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Annotated, Final, Generic, NamedTuple, TypeVar
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader
+from aisexec.services.base.slices import Slices
 from aisexec_ipc.layout import U32, U64, Layout, Nested
 
 E = TypeVar("E")
@@ -112,6 +114,9 @@ class Exchange(Generic[E]):
         self._part = b""
         self._states: dict[int, State] = {}
         self._received: dict[Origin, list[E]] = {}
+        self._has_marked_end = False
+        self._ended: set[int] = set()
+        """The nodes that have marked the end of their entries."""
 
     def send_next(self, members: frozenset[int], multicast: Callable[[list[bytes]], bool]) -> bool:
         """Send the next message, if any. Called at each token visit; returns True when all is sent."""
@@ -120,18 +125,33 @@ class Exchange(Generic[E]):
         if not self._announced or not members <= self._states.keys():
             return False
         if self._unsent is None:
-            is_sender = len(self._origins()) > 1 and self._nodeid == min(self._origins()[self._own.origin])
-            self._unsent = parts(self._entries()) if is_sender else iter(())
+            self._unsent = parts(self._entries()) if self._nodeid in self._senders() else iter(())
             self._part = next(self._unsent, b"")
         if self._part and multicast([pack_state(self._ident, self._own, self._part)]):
             self._part = next(self._unsent, b"")
         return not self._part
+
+    def complete(self, members: frozenset[int], multicast: Callable[[list[bytes]], bool]) -> bool:
+        """Mark the end of our entries, and return True once the entries of all origins have arrived.
+
+        Call it at each token visit after `send_next` has returned True, and only if every member does so.
+        """
+        assert self._unsent is not None
+        if self._nodeid in self._senders() and not self._has_marked_end:
+            self._has_marked_end = multicast([pack_state(self._ident, self._own)])
+        return self._senders() & members <= self._ended
+
+    def _senders(self) -> set[int]:
+        origins = self._origins()
+        return set(map(min, origins.values())) if len(origins) > 1 else set()
 
     def on_state(self, nodeid: int, message: bytes) -> None:
         """Record a delivered state message. Messages from another ring are ignored."""
         state, packed = unpack_state(message)
         if state.ring_seq == self._own.ring_seq:  # another ring may have had another encoding
             entries = list(self._unpack(packed))
+            if nodeid in self._states and not packed:
+                self._ended.add(nodeid)
             self._states.setdefault(nodeid, state)
             self._received.setdefault(state.origin, []).extend(entries)
 
@@ -162,3 +182,9 @@ class Exchange(Generic[E]):
             Version(max(self._states[n].quorate_ring for n in ids), frozenset(ids), self._received[origin])
             for origin, ids in self._origins().items()
         ]
+
+    def discard_entries(self, slices: Slices) -> None:
+        """Free the received entries in the background."""
+        for origin, entries in self._received.items():
+            self._received[origin] = []
+            slices.free(entries)

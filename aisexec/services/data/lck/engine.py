@@ -19,6 +19,7 @@ aisexec.services.ledger decides whether this partition may grant, and when a los
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from functools import partial
@@ -27,15 +28,16 @@ from typing import ClassVar, cast
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.exchange import STATE_HEAD, Exchange, Origin, State
 from aisexec.services.base.lease import Lease
-from aisexec.services.base.messages import exec_id
+from aisexec.services.base.messages import LEVEL_1_13_0, exec_id
 from aisexec.services.base.serials import MICROSECOND, Key
 from aisexec.services.base.service import Client, Context, Message, Request, Service
+from aisexec.services.base.slices import Job
 from aisexec.services.data.lck import codec
 from aisexec.services.data.lck._relocks import RelockRequests
 from aisexec.services.data.lck.codec import LCK_OP, Function, pack_entry, unpack_entries
 from aisexec.services.data.lck.leaving import Leaving, Phase
 from aisexec.services.data.lck.limits import LCK_HOLDINGS_PER_MESSAGE, LCK_OPENS_MAX, read_limits
-from aisexec.services.data.lck.merge import merge
+from aisexec.services.data.lck.merge import Merge
 from aisexec.services.data.lck.messages import (
     SERVICE,
     Close,
@@ -123,6 +125,8 @@ class Lck(Service):
         """Count of requests that a node of the previous ring may have granted without our knowledge."""
         self._origin = Origin(0, context.nodeid)
         self._exchange = self._new_exchange(self._origin)
+        self._merging: tuple[Merge, Job] | None = None
+        """The merge of this synchronisation and the job that does it. Only `sync_activate` installs it."""
 
     def _new_exchange(self, origin: Origin) -> Exchange[Entry]:
         state = State(self._ring_seq, self._quorate_ring, self.table.token_bound(self._unseen_grants), origin)
@@ -448,6 +452,7 @@ class Lck(Service):
         self._unreported = earlier | self._requests.held_resources() if has_lease else {}
         self._ledger.wait_for_clients(max(self._requests.stopping_until, self._quarantine.stops_at))
         self._outbox.closed = True
+        self._discard_merge()
         self._ring_seq = ring_id.seq
         here = self.context.nodeid
         self._staying = frozenset({*trans, here})
@@ -455,8 +460,41 @@ class Lck(Service):
         self._exchange = self._new_exchange(Origin(self._origin.ring_seq, lowest))
 
     def sync_process(self) -> bool:
-        """Send the next part of our state; return True when all of it is sent."""
-        return self._exchange.send_next(self.context.members_with(SERVICE), self.context.multicast)
+        """Send the next part of our state; return True when all of it is sent, and the tables are merged."""
+        context, exchange = self.context, self._exchange
+        members = context.members_with(SERVICE)
+        if not exchange.send_next(members, context.multicast):
+            return False
+        if context.protocol_level < LEVEL_1_13_0:
+            return True  # only the barrier shows that an older member has sent all its entries
+        if not exchange.complete(members, context.multicast):
+            return False
+        if len(exchange.versions()) == 1:
+            return True
+        _, job = self._merge()
+        return not job.pending
+
+    def _merge(self) -> tuple[Merge, Job]:
+        """Return the merge of the members' tables, which the first call starts. All entries have arrived."""
+        if self._merging is None:
+            pair = self.context.options.quorum.two_node
+            merge = Merge(self._exchange.versions(), keeps_absent=self._ledger.has_provider, keeps_own=pair)
+            self._merging = merge, self.context.slices.run(self, merge.work())
+        return self._merging
+
+    def _discard_merge(self) -> None:
+        """Stop the merge, and free the received entries and the table that is not in use."""
+        if self._merging is not None:
+            merge, job = self._merging
+            self._merging = None
+            job.cancel()
+            if merge.table.resources:
+                self.context.slices.start_in_background(merge.table.free())
+        self._exchange.discard_entries(self.context.slices)
+
+    def sync_abort(self) -> None:
+        """Discard the merge. The table is still the one from before this synchronisation."""
+        self._discard_merge()
 
     def _packed(self) -> Iterator[bytes]:
         return map(pack_entry, self._entries())
@@ -500,14 +538,8 @@ class Lck(Service):
         """Install the agreed table, merging if the members' states differ, and note which nodes are lost."""
         table = self.table
         table.present = self.context.members_with(SERVICE)
-        versions = self._exchange.versions()
-        if len(versions) > 1:
-            pair = self.context.options.quorum.two_node
-            left = [(resource.name, lock.opened) for resource, lock in table if lock.orphan]
-            table.replace(merge(versions, keeps_absent=self._ledger.has_provider, keeps_own=pair))
-            self._close_again(left)
-            self._quarantine.on_merge(versions)
-            self._requests.report_dropped()
+        if len(self._exchange.versions()) > 1:
+            self._install_merge()
         table.restricted_to = None
         table.reported = {} if self._ledger.all_report(table.present) else None
         table.number, self._quorate_ring = self._exchange.latest, self._exchange.quorate_ring
@@ -520,6 +552,17 @@ class Lck(Service):
             for nodeid in sorted(self._lost):
                 table.leave(nodeid, self.context.wall_time)
             self._lost = set()
+
+    def _install_merge(self) -> None:
+        merge, job = self._merge()
+        job.advance(sys.maxsize)  # work is left only beside a member of an older release
+        resources = self.table.resources.values()
+        left = [(one.name, lock.opened) for one in resources for lock in one.held.values() if lock.orphan]
+        self.table.replace(merge.table)
+        self._close_again(left)
+        self._quarantine.on_merge(merge.dropped)
+        self._requests.report_dropped()
+        self._discard_merge()
 
     def on_synchronised(self) -> None:
         """Resume sending once the ledger has decided. Granting resumes when SetClaim is delivered."""

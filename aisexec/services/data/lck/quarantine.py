@@ -7,11 +7,9 @@ nodes. The waiter's own node then delays telling its client.
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable
 
 from aisexec.config.types.lease_length import STOPPING
-from aisexec.services.base.exchange import Version
-from aisexec.services.data.lck.messages import Entry
 from aisexec.services.data.lck.table import Lock, Table
 
 
@@ -23,16 +21,9 @@ class Quarantine:
         self._stopping_until: dict[bytes, float] = {}
         """For each resource whose holder a merge has dropped, the time until which it may still be in use."""
 
-    def on_merge(self, versions: Sequence[Version[Entry]]) -> None:
-        """Find the members' locks that the merged table lacks."""
-        # Clients of a restarted node lost their connections, so they already know that their locks are gone.
-        new = {nodeid for one in versions if not one.quorate_ring for nodeid in one.members}
-        for one in versions:
-            for name, _, lock in one.entries:
-                if lock is None or not lock.number or lock.orphan or lock.key in self._table.locks:
-                    continue
-                if lock.key.nodeid in new or lock.key.nodeid in one.members:
-                    self._stopping_until[name] = math.inf
+    def on_merge(self, dropped: Iterable[bytes]) -> None:
+        """Quarantine the resources on which a merge has dropped a member's lock."""
+        self._stopping_until.update(dict.fromkeys(dropped, math.inf))
 
     def on_synchronised(self, now: float) -> None:
         """Start the grace period for clients whose locks a merge has dropped."""

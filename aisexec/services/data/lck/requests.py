@@ -6,8 +6,9 @@ aisexec_ipc.layouts.lck.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
-from typing import Final, NamedTuple
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from itertools import filterfalse, repeat
+from typing import Final, NamedTuple, cast
 
 from aisexec.config.types.lease_length import STOPPING
 from aisexec.services.base.calls import request_table, with_client_state
@@ -29,7 +30,7 @@ from aisexec.services.data.lck.messages import (
 )
 from aisexec.services.data.lck.outbox import Outbox
 from aisexec.services.data.lck.sessions import Holder, Opened, PendingLock, Reply, Session
-from aisexec.services.data.lck.table import Lock, Result, Table
+from aisexec.services.data.lck.table import Lock, Resource, Result, Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import pack_response
 from aisexec_ipc.layouts.lck import (
@@ -463,8 +464,17 @@ class Requests:
 
     def held_resources(self) -> dict[bytes, bool]:
         """Return the resources whose locks clients rely on, each with whether the lock is exclusive."""
-        keys = (Key(self._context.nodeid, one) for one in self.holders if one not in self._reported_lost)
-        return {one.name: one.exclusive for key in keys if (one := self._table.locks.get(key)) is not None}
+        serials = filterfalse(self._reported_lost.__contains__, self.holders)
+        resources = dict.fromkeys(self._resources_of(serials))
+        return {one.name: one.exclusive for one in resources if one is not None}
+
+    def _resources_of(self, serials: Iterable[int]) -> Iterator[Resource | None]:
+        """Yield the resource of each local lock, or None if the table lacks the lock.
+
+        A membership change does this for all holders in one step, so the loop runs in C, on plain tuples.
+        """
+        keys = cast("Iterator[Key]", zip(repeat(self._context.nodeid), serials))
+        return map(self._table.locks.get, keys)
 
     def notify_blocking(self, held: Lock, by: Lock) -> None:
         """Notify the local holder of `held` that the request `by` is waiting for it."""
@@ -548,8 +558,9 @@ class Requests:
 
     def report_dropped(self) -> None:
         """Tell the local holders whose locks a merge has dropped."""
-        for serial in list(self.holders):
-            if Key(self._context.nodeid, serial) not in self._table.locks:
+        serials = list(self.holders)
+        for serial, resource in zip(serials, self._resources_of(serials), strict=True):
+            if resource is None:
                 self._on_lock_removed(serial, Result.LOST)
 
 

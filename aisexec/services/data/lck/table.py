@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum
-from itertools import islice
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from aisexec.services.base.serials import Key
+from aisexec.services.base.slices import Work
 from aisexec.services.data.lck.limits import LCK_CYCLE_STEPS_MAX, LCK_LOCKS_MAX, LCK_NUMBERS
 from aisexec_ipc.layouts.lck import LckFlag, LckMode
 
@@ -78,7 +78,9 @@ class Resource:
     @property
     def exclusive(self) -> bool:
         """True if the resource is held in exclusive mode, and therefore by one lock only."""
-        return any(lock.mode == LckMode.EXCLUSIVE for lock in islice(self.held.values(), 1))
+        for lock in self.held.values():
+            return lock.mode == LckMode.EXCLUSIVE
+        return False
 
 
 class Result(Enum):
@@ -314,16 +316,27 @@ class Table:
             for lock in (*resource.held.values(), *resource.waiting.values()):
                 yield resource, lock
 
-    def replace(self, resources: Iterable[tuple[bytes, Iterable[Key], Iterable[Lock]]]) -> None:
-        """Replace the table's contents with the result of a merge: (name, open handles, locks) tuples."""
-        self.resources, self.locks, self._waits = {}, {}, {}
-        self.opens = self.waiting = 0
-        for name, opens, locks in resources:
+    def insert(self, name: bytes, lock: Lock) -> None:
+        """Add a lock or a request that a merge has kept. Its handle is open, unless it is an orphan."""
+        resource = self.resources.get(name)
+        if resource is None:
             resource = self.resources[name] = Resource(name)
-            resource.opens.update((key, {}) for key in opens)
-            self.opens += len(resource.opens)
-            for lock in locks:
-                (self._hold if lock.number else self._queue)(resource, lock)
+        (self._hold if lock.number else self._queue)(resource, lock)
+
+    def replace(self, merged: Table) -> None:
+        """Take the resources and locks of `merged`, and leave it the former ones, for it to free."""
+        self.resources, merged.resources = merged.resources, self.resources
+        self.locks, merged.locks = merged.locks, self.locks
+        self._waits, merged._waits = merged._waits, self._waits
+        self.opens, merged.opens = merged.opens, self.opens
+        self.waiting, merged.waiting = merged.waiting, self.waiting
+
+    def free(self) -> Work:
+        """Free the contents of a table that is no longer used."""
+        yield from _freeing(self.locks, self._waits)
+        while self.resources:
+            _, resource = self.resources.popitem()
+            yield from _freeing(resource.opens, resource.held, resource.waiting)
 
     # Rules.
 
@@ -451,3 +464,10 @@ class Table:
                     return list(seen.values())
                 ahead += [(self.locks[key], one) for key, one in self._waits.get(held.owner, {}).items()]
         return None
+
+
+def _freeing(*containers: dict[Any, Any]) -> Work:
+    for container in containers:
+        while container:
+            container.popitem()
+            yield 1

@@ -8,10 +8,10 @@ import pytest
 
 from aisexec.config.types.lease_length import STOPPING
 from aisexec.config.types.quorum import QuorumOptions
-from aisexec.services.base.exchange import Origin, State, Version, pack_state
+from aisexec.services.base.exchange import Origin, State, pack_state
 from aisexec.services.base.messages import EXEC_HEADER, exec_id
 from aisexec.services.data.lck.codec import Function, encode
-from aisexec.services.data.lck.messages import SERVICE, Entry, LockRequest, Open
+from aisexec.services.data.lck.messages import SERVICE, LockRequest, Open
 from aisexec.services.data.lck.quarantine import Quarantine
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import NoLedger
@@ -63,7 +63,9 @@ class Survivor(Node):
         self.lck.on_configuration(Configuration(False, members, (), (), RingId(1, seq)))
         self.lck.sync_init((1,), members, RingId(1, seq))
         if 2 in members:
-            self.receives(pack_state(exec_id(SERVICE, Function.STATE), State(seq, 0, 0, Origin(0, 2))))
+            announcement = pack_state(exec_id(SERVICE, Function.STATE), State(seq, 0, 0, Origin(0, 2)))
+            self.receives(announcement)
+            self.receives(announcement)  # the end of its entries
         while not self.lck.sync_process():
             self.deliver()
         self.deliver()
@@ -119,10 +121,10 @@ def test_late_holder_is_notified_of_waiters():
 
 
 def test_grant_is_withheld_while_a_client_whose_lock_a_merge_has_dropped_is_stopping():
-    theirs, ours = Locks(1, 2).ask(2, EX), Locks(1, 2)
+    ours = Locks(1, 2)
     lock = ours.ask(1, EX)
     quarantine = Quarantine(ours.table)
-    quarantine.on_merge([Version(4, frozenset({2}), [Entry(b"r", theirs.opened, theirs)])])
+    quarantine.on_merge([b"r"])
     quarantine.on_synchronised(10.0)
     assert quarantine.stops_at == 10.0 + STOPPING
     assert [quarantine.withholds(lock, 10.0 + part * STOPPING) for part in (0.9, 1)] == [True, False]

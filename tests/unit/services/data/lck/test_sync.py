@@ -1,0 +1,144 @@
+"""A node returns to many locks: the tables are merged in slices, and installed at the barrier."""
+
+from __future__ import annotations
+
+import pytest
+
+from aisexec.services.base.messages import EXEC_HEADER, LEVEL_1_12_0, PROTOCOL_LEVEL
+from aisexec.services.base.serials import Key
+from aisexec.services.base.slices import Pace
+from aisexec.services.data.lck.codec import pack_entry
+from aisexec.services.data.lck.engine import Lck
+from aisexec.services.data.lck.messages import Entry
+from aisexec.services.data.lck.table import Lock, Owner
+from aisexec.services.fencing.engine import FenceMonitor
+from aisexec.services.ledger.engine import NoLedger
+from aisexec.totem.types import Configuration, RingId
+from tests.harness.function_calls import function_calls
+from tests.unit.services.data.lck.support import PR
+from tests.unit.services.support import StageContext
+
+PAUSE = 0.001
+
+
+class Ring:
+    """The lock services of nodes 1 to 3. Node 3 has been away while node 1 took shared locks."""
+
+    def __init__(self, locks, names, *, level=PROTOCOL_LEVEL, budget=500):
+        self.nodes = {}
+        for nodeid in (1, 2, 3):
+            context = StageContext(nodeid)
+            context.room, context.protocol_level = 10**9, level
+            context.slices.pace = Pace(budget=budget, pause=PAUSE, background_pause=PAUSE)
+            self.nodes[nodeid] = Lck(context, NoLedger(context, FenceMonitor(context)))
+        self.seq = 0
+        self.synchronise((1, 2))
+        self.take(locks, names, holder=1, known_to=(1, 2))
+
+    def take(self, locks, names, *, holder, known_to):
+        for nodeid in known_to:
+            table = self.nodes[nodeid].table
+            table.is_granting = True
+            for serial in range(locks):
+                name, key = b"%d" % (serial % names), Key(holder, serial)
+                table.open(name, key, create=True)
+                table.request(name, Lock(key, key, Owner(holder, 1, 1), 7, PR, 0, 5))
+            table.take_outcomes()
+
+    def step(self, function, *arguments):
+        return function(*arguments)
+
+    def begin(self, *sides):
+        """Form one ring of the members of `sides`."""
+        self.seq += 4
+        self.members = tuple(sorted(nodeid for side in sides for nodeid in side))
+        self.sending, ring = list(self.members), RingId(1, self.seq)
+        for side in sides:
+            for nodeid in side:
+                node = self.nodes[nodeid]
+                node.context.aisexec_members = frozenset(self.members)
+                node.on_configuration(Configuration(False, self.members, (), (), ring))
+                self.step(node.sync_init, side, self.members, ring)
+
+    def rotate(self):
+        """Pass the token round once, and let each node run one slice."""
+        for nodeid in self.members:
+            node = self.nodes[nodeid]
+            if nodeid in self.sending and self.step(node.sync_process):
+                self.sending.remove(nodeid)
+            while node.context.sent:
+                message = node.context.sent.pop(0)
+                for receiver in map(self.nodes.get, self.members):
+                    handler = receiver.messages()[EXEC_HEADER.unpack(message).id & 0xFFFF].handler
+                    self.step(handler, nodeid, message)
+            self.step(node.context.pass_time, PAUSE * 1.001)
+
+    def synchronise(self, *sides):
+        self.begin(*sides)
+        while self.sending:
+            self.rotate()
+        self.activate()
+
+    def activate(self):
+        for nodeid in self.members:
+            self.step(self.nodes[nodeid].sync_activate)
+        while not all(self.nodes[nodeid].context.slices.is_idle for nodeid in self.members):
+            self.rotate()
+
+    def tables(self):
+        return [
+            [pack_entry(Entry(resource.name, lock.opened, lock)) for resource, lock in node.table]
+            for node in self.nodes.values()
+        ]
+
+
+def longest_step(locks, names):
+    """Return the function calls of the longest step in the return of node 3."""
+    ring, counts = Ring(locks, names), []
+
+    def counted(function, *arguments):
+        with function_calls("aisexec") as calls:
+            result = function(*arguments)
+        counts.append(calls.total())
+        return result
+
+    ring.step = counted
+    ring.synchronise((1, 2), (3,))
+    assert [len(node.table.locks) for node in ring.nodes.values()] == [locks] * 3
+    return max(counts)
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("locks_per_name", [4, 10**6], ids=["many names", "one name"])
+def test_longest_step_does_not_grow_with_the_table(locks_per_name):
+    small, large = (longest_step(locks, max(1, locks // locks_per_name)) for locks in (1000, 2500))
+    assert large < 1.2 * small
+
+
+def test_merge_beside_an_older_member_gives_the_same_table():
+    rings = Ring(50, 7), Ring(50, 7, level=LEVEL_1_12_0)
+    for ring in rings:
+        ring.take(5, 9, holder=3, known_to=(3,))
+        ring.synchronise((1, 2), (3,))
+    tables = [table for ring in rings for table in ring.tables()]
+    assert len(tables[0]) == 55
+    assert tables == [tables[0]] * 6
+
+
+def test_synchronisation_that_is_aborted_at_any_step_leaves_the_old_tables():
+    ring = Ring(12, 5, budget=20)
+    ring.take(5, 9, holder=3, known_to=(3,))
+    before, rotations = ring.tables(), 0
+    while ring.sending or not rotations:
+        rotations += 1
+        ring.begin((1, 2), (3,))
+        for _ in range(rotations):
+            ring.rotate()
+        for node in ring.nodes.values():
+            node.sync_abort()
+            node.context.pass_time(1.0)
+            assert node.context.slices.is_idle
+        assert ring.tables() == before
+    assert rotations > 10
+    ring.synchronise((1, 2), (3,))
+    assert [len(table) for table in ring.tables()] == [17] * 3
