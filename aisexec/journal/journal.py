@@ -389,7 +389,7 @@ class Journal:
         copies = may_copy and self._to_copy() is not None and (not is_provisional or self._is_overdue())
         if not (backlog.count or copies):
             # An empty commit can end a transaction, but a new chain needs its copies.
-            needs_copies = len(self._index) and self._index.oldest(self._current) == NO_SEGMENT
+            needs_copies = self._index.oldest(self._current) == NO_SEGMENT and len(self._index)
             if self.lsn == self.synced or (needs_copies and not may_copy):
                 return None
         size = backlog.next_bytes

@@ -4,19 +4,28 @@ from __future__ import annotations
 
 from collections import OrderedDict, defaultdict
 from collections.abc import Iterable, Iterator
+from itertools import chain
+from typing import Final
+from zlib import crc32
 
 from aisexec.journal.limits import UNWRITTEN_KEYS_PER_GROUP
 from aisexec.journal.records import NO_SEGMENT, RECORD_OVERHEAD, Fields, Kind
 
 _PUT, _DELETE = Kind.PUT, Kind.DELETE  # a global is faster than an enum attribute
 
+SHARDS: Final = 61
+"""The keys are spread over this many dictionaries, because Python enlarges a dictionary in one step.
+
+With a power of two, numbered keys would fill all shards evenly, and enlarge them together.
+"""
+
 
 class LiveIndex:
     """Index of the live keys. Sizes reflect all reported changes; segments reflect only the written ones."""
 
     def __init__(self) -> None:
-        self._sizes: dict[bytes, int] = {}
-        self._segment_of: dict[bytes, int] = {}
+        self._sizes: list[dict[bytes, int]] = [{} for _ in range(SHARDS)]
+        self._segment_of: list[dict[bytes, int]] = [{} for _ in range(SHARDS)]
         self._keys: defaultdict[int, OrderedDict[bytes, None]] = defaultdict(OrderedDict)
         """The keys of each segment. A plain dictionary would search for its first key after each removal."""
         self._last_abandoned = NO_SEGMENT
@@ -28,51 +37,55 @@ class LiveIndex:
         """Space that all live keys and values need in a segment."""
 
     def __contains__(self, key: bytes) -> bool:
-        return key in self._sizes
+        return key in self._sizes[crc32(key) % SHARDS]
 
     def __len__(self) -> int:
-        return len(self._sizes)
+        return sum(map(len, self._sizes))
 
     def __iter__(self) -> Iterator[bytes]:
-        return iter(self._sizes)
+        return chain.from_iterable(self._sizes)
 
     def add(self, key: bytes, size: int) -> None:
         """Add a key, or replace its size. `move` then gives it its segment."""
-        if key in self._sizes:
-            self.bytes -= RECORD_OVERHEAD + len(key) + self._sizes[key]
-        self._sizes[key] = size
+        sizes = self._sizes[crc32(key) % SHARDS]
+        if key in sizes:
+            self.bytes -= RECORD_OVERHEAD + len(key) + sizes[key]
+        sizes[key] = size
         self.bytes += RECORD_OVERHEAD + len(key) + size
 
     def forget(self, key: bytes) -> None:
         """Remove a key, if it is there. Its deletion must have been written."""
-        size = self._sizes.pop(key, None)
+        shard = crc32(key) % SHARDS
+        size = self._sizes[shard].pop(key, None)
         if size is not None:
             self.bytes -= RECORD_OVERHEAD + len(key) + size
-        place = self._segment_of.pop(key, None)
+        place = self._segment_of[shard].pop(key, None)
         if place is not None:
             self._leave(place, key)
 
     def on_change(self, record: Fields) -> None:
         """Update the sizes for a change that is not written yet."""
         kind, key, offset, data = record
-        before = self._sizes.get(key)
+        sizes = self._sizes[crc32(key) % SHARDS]
+        before = sizes.get(key)
         if before is not None:
             if kind is _PUT and before == len(data):
                 return
             self.bytes -= RECORD_OVERHEAD + len(key) + before
         if kind is _DELETE:
-            self._sizes.pop(key, None)
+            sizes.pop(key, None)
             return
         size = offset + len(data)
         if kind is not _PUT and before is not None:
             size = max(before, size)
-        self._sizes[key] = size
+        sizes[key] = size
         self.bytes += RECORD_OVERHEAD + len(key) + size
 
     def on_written(self, records: Iterable[Fields], segment: int) -> None:
         """Update the keys' segments for records that are being written to `segment`."""
-        places = self._segment_of
+        shards = self._segment_of
         for kind, key, _, _ in records:
+            places = shards[crc32(key) % SHARDS]
             place = places.get(key)
             if kind is _DELETE:
                 if place is not None:
@@ -85,11 +98,12 @@ class LiveIndex:
 
     def move(self, key: bytes, segment: int) -> None:
         """Note that the key's whole value can be read from `segment` onwards."""
-        place = self._segment_of.get(key)
+        places = self._segment_of[crc32(key) % SHARDS]
+        place = places.get(key)
         if place != segment:
             if place is not None:
                 self._leave(place, key)
-            self._segment_of[key] = segment
+            places[key] = segment
             self._keys[segment][key] = None
 
     def abandon_segments(self, last: int, dropped: Iterable[bytes]) -> None:
@@ -101,9 +115,9 @@ class LiveIndex:
         assert last >= self._last_abandoned
         self._last_abandoned = last
         for key in dropped:
-            if key not in self._sizes:
+            if key not in self:
                 self.forget(key)
-            elif key not in self._segment_of:
+            elif key not in self._segment_of[crc32(key) % SHARDS]:
                 if len(self._keys.get(self._unwritten_group, ())) >= UNWRITTEN_KEYS_PER_GROUP:
                     self._unwritten_group -= 1
                 self.move(key, self._unwritten_group)

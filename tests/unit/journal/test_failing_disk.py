@@ -28,11 +28,12 @@ def fail(owner):
 def test_failure_leaves_the_index_of_unchanged_keys_alone():
     owner = failed()
     index = owner.journal._index
-    places, groups = dict(index._segment_of), {number: id(keys) for number, keys in index._keys.items()}
+    places = [dict(shard) for shard in index._segment_of]
+    groups = {number: id(keys) for number, keys in index._keys.items()}
     fail(owner)
     assert index._segment_of == places
     assert {number: id(keys) for number, keys in index._keys.items()} == groups
-    assert set(places.values()) == {1}
+    assert {place for shard in places for place in shard.values()} == {1}
 
 
 def test_changes_during_a_failure_keep_no_long_backlog_and_are_written_later(monkeypatch):
