@@ -44,9 +44,6 @@ class BasePersistence:
         """True if changes to durable state can be applied now. All members agree on this for each message."""
         return self._service.is_writable
 
-    def on_commit_overdue(self) -> None:
-        """Implements `Owner.on_commit_overdue`."""
-
     def on_transfer_complete(self) -> None:
         """Tell the durable-state service that a transfer of durable data to this node has finished."""
         self._service.progress()
