@@ -63,6 +63,7 @@ class Connections:
         """Remove a connection, and return the channels that it had open."""
         conn = self.by_client.pop(client.id)
         self.lost += conn.lost
+        conn.queue.change(lambda _: None)  # otherwise each close would search all events for its own
         return [self.close(channel) for channel in list(conn.opens.values())]
 
     def has_open(self, key: ChannelKey) -> bool:

@@ -15,6 +15,7 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import evt
 from aisexec_ipc.layouts.evt import EvtFilterType, EvtNotice, EvtOpenFlag, EvtRequest
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from tests.harness.function_calls import function_calls
 from tests.unit.services.data.evt.support import (
     BOTH,
     SECOND,
@@ -746,3 +747,19 @@ def test_unlink_of_a_departed_client_is_not_repeated() -> None:
     cluster.rings((1,), (2,))
     cluster.rings((1, 2))
     assert not cluster[2].context.answers
+
+
+def test_exit_of_a_subscriber_examines_each_unread_event_once() -> None:
+    channels, events = 100, 2000
+    cluster = Cluster(1)
+    cluster[1].context.room = 2 * (channels + events)
+    client = cluster[1].client()
+    for number in range(1, channels + 1):
+        assert client.open(number, b"%d" % number) is client.subscribe(number) is CsError.OK
+    for number in range(events):
+        client.publish(1 + number % channels)
+    assert cluster[1].evt.counters()["waiting_events"] == events
+    with function_calls("aisexec") as calls:
+        cluster[1].evt.on_disconnected(client.client)
+    assert calls.total() < 5 * events + 30 * channels
+    assert cluster[1].evt.counters()["clients_bytes"] == 0
