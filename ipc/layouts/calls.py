@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layout import Buffer, Layout
+from aisexec_ipc.layout import U32, Buffer, Layout
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader, ResponseHeader
 from aisexec_ipc.limits import LONG_PAYLOAD
 from aisexec_ipc.split_message import SplitMessage
@@ -25,6 +25,18 @@ class Call(NamedTuple):
     answered: bool = True
     needs_sync: bool = False
     """The response depends on the membership, so the request is deferred while the ring synchronises."""
+
+
+class Listing(NamedTuple):
+    """Follows a request for a page of locks, queues, groups or messages. Release 1.12.0 ignores it.
+
+    The daemon keeps the client's place in the list under `number`, which is above 0.
+    """
+
+    number: U32
+
+
+LISTING = Layout(Listing, align=0)
 
 
 class BadMessageError(ValueError):
@@ -58,3 +70,8 @@ def pack_response(identifier: int, error: CsError | int) -> bytes:
 def pack_request(identifier: int) -> bytes:
     """Encode a request that consists of a header only."""
     return REQUEST_HEADER.pack(RequestHeader(identifier, REQUEST_HEADER.size))
+
+
+def listing_number(message: bytes, offset: int) -> int:
+    """Return the number of the Listing at `offset`, or 0 if the request ends before it."""
+    return LISTING.unpack(message, offset).number if len(message) >= offset + LISTING.size else 0

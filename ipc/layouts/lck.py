@@ -187,7 +187,10 @@ class LckFreeRequest(NamedTuple):
 
 
 class LckListRequest(NamedTuple):
-    """The LIST request for the locks after the first `skip`."""
+    """The LIST request for the next locks, after the `skip` that the client has. A Listing follows it.
+
+    If a name follows that, the list has only that resource's first holder. Release 1.12.0 lists all locks.
+    """
 
     id: WideI32
     size: WideI32

@@ -431,7 +431,10 @@ class MsgNumberResponse(NamedTuple):
 
 
 class MsgListRequest(NamedTuple):
-    """The LIST and LIST_GROUPS requests for the entries after the first `skip`."""
+    """The LIST and LIST_GROUPS requests for the next entries, after the `skip` that the client has.
+
+    A Listing follows it.
+    """
 
     id: WideI32
     size: WideI32
@@ -478,9 +481,9 @@ class MsgMember(NamedTuple):
 
 
 class MsgBrowseRequest(NamedTuple):
-    """The BROWSE request for a queue's messages after the first `skip`, in delivery order.
+    """The BROWSE request for a queue's next messages in delivery order, after the `skip` that the client has.
 
-    The messages stay in the queue.  `data_bytes` limits the data returned for each.
+    The messages stay in the queue.  `data_bytes` limits the data returned for each.  A Listing follows it.
     """
 
     id: WideI32

@@ -54,8 +54,10 @@ from aisexec_ipc.layouts.lck import (
     LckStatus,
     LckWaitRequest,
 )
+from aisexec_ipc.layouts.sa import NAME_MAX
 from aisexec_ipc.waiting import GeventWaiter, Waiter
 from libais._common.finalizing import finalizing
+from libais._common.listings import Listings
 from libais._common.node_probe import node_probe
 from libais._common.sa_types import NANOSECONDS, Name, encode, packed_name
 from libais._common.threads import cancellable, finished, in_thread, threaded, threaded_list
@@ -148,6 +150,7 @@ class Handle(WaitingHandle[Lost]):
         self._idle = IdleResources()
         """Each open resource serves one lock at a time, and is here in between."""
         self._numbers = itertools.count(1)
+        self._listings = Listings()
         self._locks: dict[int, Lock] = {}
         self._abandoned: set[int] = set()
         """The locks that the program has given up, and that another thread has yet to release."""
@@ -475,7 +478,7 @@ class Handle(WaitingHandle[Lost]):
         from libais.lck._leaders import Leader
 
         key = encode(name)
-        for taken in self.taken():
+        for taken in self._taken(key[:NAME_MAX]):
             if taken.name == key and not taken.waits and taken.mode == Mode.EXCLUSIVE:
                 number, value = self._leaders().load(key, taken.number)
                 return Leader(taken.node, taken.pid, value, taken.since, number)
@@ -521,18 +524,22 @@ class Handle(WaitingHandle[Lost]):
     # --- administration ------------------------------------------------------------------------
 
     def taken(self) -> Iterator[Taken]:
-        """Iterate over all locks in the cluster by name, with holders before waiters."""
-        what = "taken"
-        skip = 0
-        while True:
-            request = LckListRequest(LckRequest.LIST, LCK_LIST_REQUEST.size, skip)
-            answer = self._request(what, LCK_LIST_REQUEST.pack(request))
-            count = self._unpack(what, LCK_LIST_RESPONSE, answer).locks
-            for index in range(count):
-                yield listed_lock(answer, index)
-            skip += count
-            if not count:
-                return
+        """Iterate over all locks in the cluster by name, with holders before waiters.
+
+        A lock that exists during the whole iteration appears once, whatever happens to the others.
+        """
+        yield from self._taken()
+
+    def _taken(self, only: bytes = b"") -> Iterator[Taken]:
+        """List all locks, or the first holder of `only`. A daemon of release 1.12.0 always lists all."""
+
+        def page(skip: int, listing: bytes) -> list[Taken]:
+            request = LckListRequest(LckRequest.LIST, LCK_LIST_REQUEST.size + len(listing) + len(only), skip)
+            answer = self._request("taken", LCK_LIST_REQUEST.pack(request) + listing + only)
+            count = self._unpack("taken", LCK_LIST_RESPONSE, answer).locks
+            return [listed_lock(answer, index) for index in range(count)]
+
+        return self._listings.read(page)
 
     ataken = threaded_list(taken)
 

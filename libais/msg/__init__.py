@@ -54,6 +54,7 @@ from aisexec_ipc.layouts.msg import (
     PRIORITIES,
     SERVICE_NAME,
     MsgAttributes,
+    MsgBrowsed,
     MsgBrowseRequest,
     MsgChange,
     MsgCreationFlag,
@@ -79,6 +80,7 @@ from aisexec_ipc.layouts.sa import name_of
 from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_ipc.waiting import Waiter
 from libais._common import set_public_module, timeouts
+from libais._common.listings import Listings
 from libais._common.sa_types import NANOSECONDS, Name, decode, encode, packed_name, to_time
 from libais._common.threads import threaded, threaded_list, threaded_open
 from libais._common.types import Dispatch
@@ -187,6 +189,7 @@ class Handle(WaitingHandle[Event]):
     ) -> None:
         self.callback = callback
         self._numbers = itertools.count(1)
+        self._listings = Listings()
         self._queues: dict[int, Queue] = {}
         self._work_queues: set[WorkQueue] = set()
         self._abandoned: list[int] = []
@@ -434,18 +437,19 @@ class Handle(WaitingHandle[Event]):
         """Iterate over a queue's messages in delivery order, without removing them.
 
         Each message's data is cut to `data_bytes`, and it cannot be replied to.  Raises NotExistError.
+        No message that stays in the queue is left out.  One may appear again if it is a job that moves in
+        its queue, or if a node joins meanwhile.
         """
         what = "browse"
         key = packed_name(what, name)
-        skip = 0
-        while True:
-            request = MsgBrowseRequest(MsgRequest.BROWSE, MSG_BROWSE_REQUEST.size, skip, data_bytes, key)
-            found = list(unpack_browsed(self._request(what, MSG_BROWSE_REQUEST.pack(request))))
-            for head, sender, data in found:
-                yield to_message(head._replace(sender_id=0), sender, data, _no_reply)
-            skip += len(found)
-            if not found:
-                return
+
+        def page(skip: int, listing: bytes) -> list[tuple[MsgBrowsed, bytes, bytes]]:
+            size = MSG_BROWSE_REQUEST.size + len(listing)
+            request = MsgBrowseRequest(MsgRequest.BROWSE, size, skip, data_bytes, key)
+            return list(unpack_browsed(self._request(what, MSG_BROWSE_REQUEST.pack(request) + listing)))
+
+        for head, sender, data in self._listings.read(page):
+            yield to_message(head._replace(sender_id=0), sender, data, _no_reply)
 
     def queues(self) -> Iterator[Listed]:
         """Iterate over all queues in the cluster."""
@@ -560,17 +564,13 @@ class Handle(WaitingHandle[Event]):
         self._request(what, MSG_MEMBER_REQUEST.pack(head))
 
     def _list(self, request: MsgRequest, layout: Layout[T]) -> Iterator[T]:
-        what = "list"
-        skip = 0
-        while True:
-            head = MsgListRequest(request, MSG_LIST_REQUEST.size, skip)
-            answer = self._request(what, MSG_LIST_REQUEST.pack(head))
-            count = self._unpack(what, MSG_LIST_RESPONSE, answer).listed
-            for index in range(count):
-                yield layout.unpack(answer, MSG_LIST_RESPONSE.size + index * layout.size)
-            skip += count
-            if not count:
-                return
+        def page(skip: int, listing: bytes) -> list[T]:
+            head = MsgListRequest(request, MSG_LIST_REQUEST.size + len(listing), skip)
+            answer = self._request("list", MSG_LIST_REQUEST.pack(head) + listing)
+            count = self._unpack("list", MSG_LIST_RESPONSE, answer).listed
+            return [layout.unpack(answer, MSG_LIST_RESPONSE.size + at * layout.size) for at in range(count)]
+
+        return self._listings.read(page)
 
     # --- events --------------------------------------------------------------------------------
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import NamedTuple
 
+from aisexec.services.base.listings import Listings
 from aisexec.services.base.service import Client
 from aisexec.services.base.tickets import BlockedCall
 from aisexec.services.data.lck.messages import LockRequest
@@ -27,6 +28,7 @@ class Session:
     """The open resources, keyed by the client's resource handle."""
     locks: dict[int, int] = field(default_factory=dict)
     """The serial numbers of held and requested locks, keyed by the client's lock id."""
+    listings: Listings = field(default_factory=Listings)
 
 
 class Holder(NamedTuple):
