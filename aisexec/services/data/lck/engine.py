@@ -19,7 +19,6 @@ aisexec.services.ledger decides whether this partition may grant, and when a los
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from functools import partial
@@ -555,7 +554,8 @@ class Lck(Service):
 
     def _install_merge(self) -> None:
         merge, job = self._merge()
-        job.advance(sys.maxsize)  # work is left only beside a member of an older release
+        while job.pending:  # only beside a member of an older release
+            job.advance(self.context.slices.pace.budget)
         resources = self.table.resources.values()
         left = [(one.name, lock.opened) for one in resources for lock in one.held.values() if lock.orphan]
         self.table.replace(merge.table)
