@@ -45,7 +45,6 @@ from aisexec_ipc.layouts.msg import (
     MSG_GET_REQUEST,
     MSG_GROUP_CREATE_REQUEST,
     MSG_LIMIT_REQUEST,
-    MSG_LIST_REQUEST,
     MSG_MEMBER_REQUEST,
     MSG_NAME_REQUEST,
     MSG_NUMBER_RESPONSE,
@@ -204,6 +203,7 @@ class Requests:
         conn = self.connections.pop(client.id)
         conn.behind.clear()
         self.waiters.pop(client.id, None)
+        self._queries.forget(client.id)
         self._drop_call(self._tickets.on_disconnect(client.id))
         self.reading.end_held(lambda held: held.client == client.id)
         for ticket in tuple(self._tickets.made_by(client.id)):
@@ -700,11 +700,7 @@ class Requests:
         self._answer_number(conn, MsgRequest.LIMIT_GET, error, number or 0)
 
     def _on_list(self, conn: Connection, message: bytes) -> None:
-        request = MSG_LIST_REQUEST.unpack(message)
-        if request.id == MsgRequest.LIST:
-            self._queries.list_queues(conn.client.id, request.skip)
-        else:
-            self._queries.list_groups(conn.client.id, request.skip)
+        self._queries.list_entries(conn.client.id, message)
 
     def _on_browse(self, conn: Connection, message: bytes) -> None:
         request = MSG_BROWSE_REQUEST.unpack(message)
@@ -712,7 +708,7 @@ class Requests:
         if queue is None:
             self._answer(conn, MsgRequest.BROWSE, CsError.NOT_EXIST)
         else:
-            self._queries.browse(conn.client.id, queue, request)
+            self._queries.browse(conn.client.id, queue, message)
 
     def _waiting_for(self, queue: Queue) -> int:
         reader = self.reading.of(queue)
