@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from aisexec import limits as daemon
+from aisexec.services.base.listings import LISTINGS_MAX
 from aisexec.services.data.ckpt import limits as ckpt
 from aisexec.services.data.evs import limits as evs
 from aisexec.services.data.evt import limits as evt
@@ -215,6 +216,7 @@ LOCKS: Final = (
         "The oldest values of dead leaders are deleted. If there is none, `leader` raises `NoSpaceError`.",
     ),
     Limit("Pending calls per connection", count(lck.LCK_CALLS_MAX), NO_RESOURCES),
+    Limit("Unfinished iterations over locks per connection", count(LISTINGS_MAX), NO_RESOURCES),
     Limit(
         "Operations that a node has not yet sent to the cluster",
         f"{count(lck.LCK_UNSENT_MAX)} operations or {size(lck.LCK_UNSENT_BYTES_MAX)}",
@@ -238,6 +240,7 @@ QUEUES: Final = (
     setting("Queue groups in the cluster", "msg.groups", NO_RESOURCES, count(msg.MSG_GROUPS_MAX)),
     setting("Queues per group", "msg.queues_per_group", NO_RESOURCES, count(msg.MSG_MEMBERS_MAX)),
     setting("Open queues per connection", "msg.opens", NO_RESOURCES),
+    Limit("Unfinished iterations over lists per connection", count(LISTINGS_MAX), NO_RESOURCES),
     setting("Capacity of a queue", "msg.queue_bytes", returns("TOO_BIG", "Creating the queue")),
     setting(
         "Capacity for one priority of a queue",
