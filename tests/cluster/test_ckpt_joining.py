@@ -9,17 +9,22 @@ from collections.abc import Callable
 
 import pytest
 
+import libais
 from libais import ckpt, cpg
-from tests.conftest import need
+from tests.conftest import NewCluster, need, variant
+from tests.harness.config_file import TOTEM, Settings
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.rings import Rings
 from tests.harness.stalls import bound
+from tests.harness.wait import wait_until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone]
 
 COUNT = 1000
 SIZE = 10_000
+MEGABYTES = 72
+"""The size of a dictionary whose transfer takes seconds."""
 PAUSE = 0.002
 """Seconds between two calls of a client."""
 LONGEST_ROUND = 1.0
@@ -93,3 +98,31 @@ def test_state_transfer_does_not_stall_clients(rings: Rings) -> None:
     assert one.times
     assert other.times
     assert max(waits, default=0.0) < bound(LONGEST_ROUND)
+
+
+@pytest.mark.parametrize("durable", [True, variant(False)])
+def test_dictionary_has_its_keys_after_a_cut_during_the_fetch(new_cluster: NewCluster, durable: bool) -> None:
+    cluster = new_cluster("aaa", Settings(totem=dict(TOTEM), quorum={"provider": "corosync_votequorum"}))
+    cluster.start()
+    late, value = cluster[3], bytes(1_000_000)
+    with inside(cluster[1]), libais.connect(timeout=TIMEOUT) as connection:
+        connection.settings("first")["key"] = b"durable state needs all nodes once"
+        late.stop()
+        connection.settings("large", durable=durable).update({f"{key}": value for key in range(MEGABYTES)})
+    late.start()
+    cluster.wait_formed()
+    with inside(late), libais.connect(timeout=3 * TIMEOUT) as connection:
+        settings = connection.settings("large", durable=durable)
+        cluster.partition((1, 2), (3,))
+        wait_until(
+            lambda: "'large' is unavailable" in late.log.text(late.started_at),
+            TIMEOUT,
+            lambda: late.log.text(late.started_at),
+        )
+        with pytest.raises(libais.NoQuorumError), libais.timeout(0.5):
+            settings.get("0", b"default")
+        cluster.heal()
+        assert settings.get("0", b"default") == value
+        assert len(settings) == MEGABYTES
+        settings["new"] = b"1"
+        assert "new" in settings
