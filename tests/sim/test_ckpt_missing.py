@@ -124,8 +124,9 @@ def test_waiting_handle_counts_as_open(durable):
 @pytest.mark.parametrize("durable", [False, True])
 def test_checkpoint_that_was_deleted_meanwhile_is_lost(durable):
     plan = fetcher_is_cut_off(durable=durable) + "6 ckpt.close 1 11\n6 ckpt.unlink 1 11 one"
-    reads = Outcome(plan).calls(13, "read")
-    assert [read.answer.error for read in reads] == [CsError.BAD_HANDLE] * 2
+    outcome = Outcome(plan)
+    assert [read.answer.error for read in outcome.calls(13, "read")] == [CsError.BAD_HANDLE] * 2
+    assert len(outcome.logged("is lost")) == 1
 
 
 @pytest.mark.parametrize("at", [6, 7.1, 7.2, 7.22, 7.24, 7.26, 7.3])
@@ -139,3 +140,12 @@ def test_durable_handle_does_not_fall_back_to_a_plain_namesake(monkeypatch):
     alone = "2.1 start 3\n2.1 partition 1,2/3 1.35\n2.5 use 3 33 ckpt\n2.5 ckpt.open 3 33 one end\n"
     during, _ = Outcome(fetcher_is_cut_off(durable=True).replace("3.5 start 3\n", alone)).calls(13, "read")
     assert len(during.answer.result[0]) == SIZE
+
+
+def test_empty_namesake_does_not_stand_in_for_a_checkpoint_that_is_cut_off():
+    """A program of node 2 opens the name at boot, before its node has met the others."""
+    boot = "0 partition 1/2,3 3.45\n0 start 2\n2.5 use 2 32 ckpt\n2.5 ckpt.open 2 32 one end\n"
+    plan = source_goes("partition 1/2,3 4").replace("3.5 start 2\n", boot)
+    outcome = Outcome(f"{plan}{SET_DEFAULT}6 ckpt.read 2 32 a")
+    assert len(outcome.calls(32, "read")[0].answer.result[0]) == SIZE
+    assert outcome.sections() == {*SECTIONS, "default"}

@@ -607,9 +607,9 @@ class Ckpt(Service):
         self._missing.on_merged(
             self._exchange.absences,
             aisexec_members,
-            lambda absence: self._redirection.successor(absence, result.moved) is not None,
+            lambda absence: self._redirection.successor(absence, result) is not None,
         )
-        self._redirection.on_merged(result.moved)
+        self._redirection.on_merged(result)
         yield False
         self._expiry.aisexec_members = aisexec_members
         for checkpoint in table:

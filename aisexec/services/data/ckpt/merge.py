@@ -79,6 +79,8 @@ class MergeResult(NamedTuple):
 
     If this is set, the other fields are empty, because there is nothing else to merge.
     """
+    fallen_back: frozenset[CheckpointId] = frozenset()
+    """The ids in `moved` that have lost no conflict, but have no complete copy and yield to a fallback."""
 
 
 class _Candidate(NamedTuple):
@@ -107,6 +109,7 @@ def merge(
                 chosen.update(_choose_versions({head_id: candidates}, serials, result))
             if head_id in chosen:
                 result.moved[owner] = head_id
+    result = result._replace(fallen_back=frozenset(result.moved))
     durable = {head.id for group in groups for head in group.heads if head.flags & DURABLE}
     for ident in durable & chosen.keys():
         head = chosen[ident].head

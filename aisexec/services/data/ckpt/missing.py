@@ -57,8 +57,9 @@ class Missing:
         return True
 
     def refuses_name(self, name: bytes) -> bool:
-        """Do as `refuses` does for an open or an unlink, unless another checkpoint has the name."""
-        return self._registry.table.named(name) is None and self.refuses(self._names.get(name))
+        """Do as `refuses` does for an open or an unlink, unless a namesake has been written to."""
+        namesake = self._registry.table.named(name)
+        return (namesake is None or not namesake.last_update) and self.refuses(self._names.get(name))
 
     @property
     def waited_until(self) -> float:
@@ -92,7 +93,7 @@ class Missing:
         self._keep(
             one._replace(holders=one.holders - members)
             for one in self._absences.values()
-            if not is_kept(one) and one.id not in deleted
+            if not is_kept(one) and (one.id not in deleted or one.id in self._logged)
         )
 
     def on_synchronised(self) -> None:
@@ -145,6 +146,8 @@ class Missing:
                 self._absences[one.id] = one._replace(remaining=remaining)
 
     def _is_lost(self, absence: Absence, has_quorum: bool) -> bool:
+        if absence.id in self._registry.tombstones:
+            return True
         if absence.durable:  # durable state resumes only from the newest state
             return self._registry.is_writable()
         return has_quorum and (not absence.remaining or all(map(self._is_off, absence.holders)))

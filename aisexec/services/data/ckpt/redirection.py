@@ -8,9 +8,9 @@ its checkpoint back.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 
-from aisexec.services.data.ckpt.merge import final_id
+from aisexec.services.data.ckpt.merge import MergeResult, final_id
 from aisexec.services.data.ckpt.messages import Absence, CheckpointId
 from aisexec.services.data.ckpt.outbox import Outbox
 from aisexec.services.data.ckpt.requests import Requests
@@ -18,8 +18,6 @@ from aisexec.services.data.ckpt.state import Checkpoint, Table
 from aisexec.services.data.ckpt.user import Handle, Pending
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.ckpt import CkptRequest
-
-Moved = Mapping[CheckpointId, CheckpointId]
 
 
 class Redirection:
@@ -49,29 +47,35 @@ class Redirection:
         self._counted = [handle for handle in self._handles() if handle.checkpoint is None]
         return Counter(handle.id for handle in self._counted)
 
-    def successor(self, old: Handle | Absence | Checkpoint, moved: Moved) -> Checkpoint | None:
-        """Return the checkpoint that continues an old one. A plain namesake never continues a durable one."""
-        new = self._table.get(final_id(old.id, moved))
-        return None if new is None or (old.durable and not new.durable and new.id != old.id) else new
+    def successor(self, old: Handle | Absence | Checkpoint, result: MergeResult) -> Checkpoint | None:
+        """Return the checkpoint that continues an old one, if there is one.
 
-    def on_merged(self, moved: Moved) -> None:
+        A fallback does not if it is empty, or plain in place of durable. Its clients would take it for the
+        missing checkpoint, and their first change could make it win the next merge.
+        """
+        new = self._table.get(final_id(old.id, result.moved))
+        if new is None or old.id not in result.fallen_back:
+            return new
+        return new if new.last_update and (new.durable or not old.durable) else None
+
+    def on_merged(self, result: MergeResult) -> None:
         """Update the handles and pending operations, and close what the merge has counted needlessly."""
         handles = set(self._handles())
         surplus = [handle.id for handle in self._counted if handle not in handles]
         self._counted = []
         for handle in self._handles():
-            handle.move_to(self.successor(handle, moved))
+            handle.move_to(self.successor(handle, result))
             if handle.checkpoint is None:
                 surplus.append(handle.id)
         gone = set()
         for pending in self._outbox:
             if (old := pending.checkpoint) is not None:
-                pending.checkpoint = self.successor(old, moved)
+                pending.checkpoint = self.successor(old, result)
                 if pending.checkpoint is None:
                     gone.add(pending)
                     surplus += [old.id] if pending.function == CkptRequest.CHECKPOINT_CLOSE else []
         for ident in surplus:
-            self._requests.release(None, self._table.get(final_id(ident, moved)))
+            self._requests.release(None, self._table.get(final_id(ident, result.moved)))
         self._fail(lambda pending: pending in gone or self._requests.names_missing(pending))
 
     def _fail(self, is_affected: Callable[[Pending], bool]) -> None:
