@@ -21,6 +21,9 @@ HEADERS: Final = {
 } | {"evs_errors": "evs.h"}
 """The header that each program tests."""
 
+WITH_SEVERAL_NODES: Final = {"ckpt_errors": ["ckpt_lost"]}
+"""Further programs for a program's header, whose errors need a node to fail."""
+
 SHARED_MIN: Final = 4
 """An error gets a row of its own if this many functions return it under the same condition."""
 
@@ -39,8 +42,9 @@ def expected_output(program: str) -> list[str]:
 
 
 def cases_of(program: str) -> list[Case]:
-    """Return the distinct cases of a program, in its order."""
-    return [Case(*line.split(" | ")) for line in dict.fromkeys(expected_output(program))]
+    """Return the distinct cases of a program's header, in the order of the output."""
+    lines = [line for one in (program, *WITH_SEVERAL_NODES.get(program, [])) for line in expected_output(one)]
+    return [Case(*line.split(" | ")) for line in dict.fromkeys(lines)]
 
 
 def short(result: str) -> str:

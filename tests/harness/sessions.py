@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
+import shutil
 import signal
 import subprocess
 import sys
@@ -14,7 +15,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from aisexec_ipc.layouts.amf import Operation
+from aisexec.host.state import JOURNAL_FOLDER
+from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 from libais import amf_admin, ckpt, linking
 from libais.errors import CsException
 from tests.harness.cluster import Cluster
@@ -61,7 +63,7 @@ class Sessions:
     """The running example. Each event takes the active node."""
 
     def __init__(self, cluster, client, program):
-        self._cluster, self._client, self._program = cluster, client, program
+        self.cluster, self._client, self._program = cluster, client, program
         self._total = 0
         self.active = None
 
@@ -69,17 +71,40 @@ class Sessions:
         """Make a request, assert that no change has been lost or repeated, and return the client's wait."""
         print(1, file=self._client.stdin, flush=True)
         answer = self._client.stdout.readline()
-        assert answer, self._cluster[1].log.text(0)
+        assert answer, self.cluster[1].log.text(0)
         _, total, _, name, _, seconds, _ = answer.split()
         self._total += 1
         assert int(total) == self._total
-        self.active = self._cluster[int(name.removeprefix("node"))]
+        self.active = self.cluster[int(name.removeprefix("node"))]
         return float(seconds)
+
+    def expect_empty_state(self):
+        """Let the next total begin at 0."""
+        self._total = 0
+
+    def start_with_empty_disk(self, node):
+        """Restart a spare without its journal, and return its program's pid once that has registered."""
+        self._wait_for_standby()
+        node.stop()
+        shutil.rmtree(node.state_dir / JOURNAL_FOLDER)
+        self.cluster.start()
+
+        def has_registered():
+            with inside(node), amf_admin.Handle(retry_for=TIMEOUT) as handle:
+                units = {(row.nodeid, row.presence) for row in handle.entities() if row.entity == Entity.UNIT}
+            return (node.nodeid, Presence.INSTANTIATED) in units
+
+        wait_until(has_registered, TIMEOUT, lambda: node.log.text(0))
+        return self.pid(node)
+
+    def move_to(self, node):
+        self._wait_for_standby()
+        node.run([AISCTL, "service", "move", "sessions", f"node{node.nodeid}"], TIMEOUT)
 
     def fill(self, count):
         """Store more sessions for the TCP example."""
         self._wait_for_standby()
-        with inside(self._cluster[1]), ckpt.Handle(retry_for=TIMEOUT) as handle:
+        with inside(self.cluster[1]), ckpt.Handle(retry_for=TIMEOUT) as handle:
             stored = handle.mapping("tcp-sessions", durable=True)
             stored.update((f"{number:032x}", b"1 1") for number in range(count))
 
@@ -105,8 +130,8 @@ class Sessions:
             try:
                 event(self, node)
                 wait_until(has_moved, TIMEOUT, lambda: node.log.text(0))
-                self._cluster.heal()
-                self._cluster.start()
+                self.cluster.heal()
+                self.cluster.start()
                 self._wait_for_standby()
             finally:
                 is_over.set()
@@ -117,12 +142,12 @@ class Sessions:
         def is_ready(node):
             with suppress(CsException), inside(node), amf_admin.Handle() as handle:
                 states = [service.state.value for service in handle.health().services]
-                return states == ["healthy"] and self._pid(node)
+                return states == ["healthy"] and self.pid(node)
 
-        nodes = self._cluster.nodes.values()
-        wait_until(lambda: all(map(is_ready, nodes)), TIMEOUT, lambda: self._cluster[1].log.text(0), poll=0.2)
+        nodes = self.cluster.nodes.values()
+        wait_until(lambda: all(map(is_ready, nodes)), TIMEOUT, lambda: self.cluster[1].log.text(0), poll=0.2)
 
-    def _pid(self, node):
+    def pid(self, node):
         for pid in subprocess.check_output(["ip", "netns", "pids", node.host.name], text=True).split():
             with suppress(OSError):
                 if self._program in Path(f"/proc/{pid}/cmdline").read_text().split("\0"):
@@ -130,10 +155,10 @@ class Sessions:
         return None
 
     def crash(self, node):
-        os.kill(self._pid(node), signal.SIGKILL)
+        os.kill(self.pid(node), signal.SIGKILL)
 
     def terminate(self, node):
-        os.kill(self._pid(node), signal.SIGTERM)
+        os.kill(self.pid(node), signal.SIGTERM)
 
     def move(self, node):
         with inside(node), amf_admin.Handle() as handle:
@@ -146,7 +171,7 @@ class Sessions:
 
     def partition(self, node):
         """Cut the node off from the cluster, but not from the client."""
-        self._cluster.partition([node.nodeid], self._cluster.nodes.keys() - {node.nodeid})
+        self.cluster.partition([node.nodeid], self.cluster.nodes.keys() - {node.nodeid})
 
     def lose(self, node):
         node.kill()
@@ -157,22 +182,22 @@ class Sessions:
 
     def apply_new_run_line(self, node):
         """Apply a `run` line with one more argument, and wait until all old programs have exited."""
-        old = {self._pid(one) for one in self._cluster.nodes.values()}
+        old = {self.pid(one) for one in self.cluster.nodes.values()}
         draft = node.directory / "draft.conf"
         draft.write_text(re.sub(r"run = .*", r"\g<0> new", (node.directory / "amf.conf").read_text()))
         node.run([AISCTL, "config", "apply", draft, "--yes"], TIMEOUT)
-        nodes = self._cluster.nodes.values()
-        wait_until(lambda: old.isdisjoint(map(self._pid, nodes)), TIMEOUT, lambda: node.log.text(0), poll=0.2)
+        nodes = self.cluster.nodes.values()
+        wait_until(lambda: old.isdisjoint(map(self.pid, nodes)), TIMEOUT, lambda: node.log.text(0), poll=0.2)
 
     def shut_down_all(self, _):
-        for node in self._cluster.nodes.values():
+        for node in self.cluster.nodes.values():
             node.signal(signal.SIGTERM)
-        assert [node.wait() for node in self._cluster.nodes.values()] == [0] * len(self._cluster.nodes)
+        assert [node.wait() for node in self.cluster.nodes.values()] == [0] * len(self.cluster.nodes)
 
     def lose_all(self, _):
-        for node in self._cluster.nodes.values():
+        for node in self.cluster.nodes.values():
             node.signal(signal.SIGKILL)
-        for node in self._cluster.nodes.values():
+        for node in self.cluster.nodes.values():
             node.wait()
             node.end_guard()
 
