@@ -69,6 +69,7 @@ def test_leader_is_found_while_older_locks_are_released(new_cluster):
                 holder.forget(f"{turn}/{number}")
 
 
+@pytest.mark.tier("all")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_lists_and_lock_tables_beside_the_previous_release(new_cluster):
     totem, quorum = {"token": RESTART_TOKEN}, {"provider": "corosync_votequorum"}
