@@ -4,6 +4,8 @@ from typing import NamedTuple
 
 import pytest
 
+from aisexec.node.last_copy import SETTLE_TIMEOUT
+from aisexec.services.base.part_sender import PartSender
 from aisexec.services.data.msg import merge_delays, transfer
 from aisexec.services.data.msg.codec import Function
 from aisexec.services.data.msg.engine import Msg
@@ -167,12 +169,20 @@ def arrivals(plan):
     return times
 
 
-@pytest.mark.parametrize("extent", [variant("sample", tier="ci"), variant("every step", tier="all")])
-def test_shutdown_of_the_only_node_with_the_times_waits_for_their_transfer(extent):
-    steps = steps_of(TWO)
-    if extent == "sample":
-        steps = [next(step for step in steps if step.function is Function.DELAYS)]
-    for step in steps:
+def test_shutdown_of_the_only_node_with_the_times_waits_for_their_transfer(monkeypatch):
+    """The transfer outlasts all other reasons for which a shutdown waits."""
+
+    def continue_later(sender):
+        sender._context.call_later(SETTLE_TIMEOUT, lambda: PartSender.on_delivered(sender))
+
+    monkeypatch.setattr(transfer.Transfer, "on_delivered", continue_later)
+    first = next(step for step in steps_of(TWO) if step.function is Function.DELAYS)
+    assert max(arrivals(f"{TWO}{first.at} leave 2\n")) < PUT_AT + DELAY + SLACK
+
+
+@pytest.mark.tier("all")
+def test_shutdown_at_any_step_keeps_the_times_of_two_nodes():
+    for step in steps_of(TWO):
         assert max(arrivals(f"{TWO}{step.at} leave 2\n19 start 2\n")) < PUT_AT + DELAY + SLACK, step
 
 
