@@ -242,13 +242,14 @@ def stored(base: str, ours: str, row: Row) -> dict[str, object]:
 
 def _bystanders(measured: Measured) -> Iterator[str]:
     columns = {
-        "seconds": "took, s", "step": "longest step, s", "put": "longest put, s",
-        "gateway_put": "through the gateway, s", "gateway_renewal": "renewal, s", "losses": "losses",
-        "rings": "new rings", "megabytes": "daemon, MiB",
+        "seconds": "took, s", "step": "longest step, s", "third_step": "on node 3, s", "pause": "pause, s",
+        "put": "longest put, s", "gateway_put": "through the gateway, s", "gateway_renewal": "renewal, s",
+        "losses": "losses", "stops": "stopped services", "rings": "new rings", "megabytes": "daemon, MiB",
+        "load": "load",
     }  # fmt: skip
     records = [record for record in measured.records if record.part is Part.BYSTANDERS]
     if records:
-        yield f"| load | system | {' | '.join(columns.values())} |"
+        yield f"| work | system | {' | '.join(columns.values())} |"
         yield f"|---|---|{'--:|' * len(columns)}"
     for record in records:
         known = record.figures

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import libais
+from aisexec.journal.limits import SEGMENT_BYTES_MAX
 from aisexec_ipc import kv as wire
 from aisexec_ipc.client import connect
 from aisexec_ipc.kv_codec import PART, pack_call
@@ -22,6 +23,14 @@ from tests.harness.wait import wait_until
 
 NODE_RETURNS = "a node returns"
 """The caller does this phase: it restarts node 3, and waits until that has caught up."""
+NODE_IS_CUT_OFF = "a node is cut off"
+PARTITIONS_MERGE = "the partitions merge"
+"""The caller cuts node 3 off, and later lets it return and catch up."""
+DISK_FILLS = "a disk fills up"
+"""The caller leaves no room on node 3's disk."""
+DISK_HAS_ROOM = "the disk has room again"
+"""The caller makes room there, and waits until node 3 has written its journal."""
+FULL_SECONDS = 10
 GATEWAY = f"http://{LOOPBACK}:{ETCD_PORT}"
 MB = 1_000_000
 BATCH = 1000
@@ -148,6 +157,37 @@ def delayed_jobs(share):
         yield "remove"
 
 
+def empty_cluster(share):
+    """The other loads' returns and merges are compared with these."""
+    yield NODE_RETURNS
+    yield NODE_IS_CUT_OFF
+    yield PARTITIONS_MERGE
+
+
+def merge(share):
+    """Durable jobs pile up while a node is cut off, and another queue holds one message in memory."""
+    with msg.Handle(retry_for=TIMEOUT) as handle, handle.open("in memory", create=True):
+        handle.send("in memory", b"message")
+        handle.work_queue("long", timeout=TIMEOUT).close()
+        yield NODE_IS_CUT_OFF
+        _filled_queue(handle, share * 1_990_000).close()
+        yield "fill"
+        yield PARTITIONS_MERGE
+
+
+def full_disk(share):
+    with msg.Handle(retry_for=TIMEOUT) as handle, kv.Handle(retry_for=TIMEOUT) as store:
+        _filled_queue(handle, share * 1_900_000).close()
+        yield "fill"
+        yield DISK_FILLS
+        for _ in range(4 * SEGMENT_BYTES_MAX // MB):  # the journal fails only when it needs a new file
+            store.put("filler", bytes(MB // 2), timeout=TIMEOUT)
+        yield "the journal reaches its end"
+        time.sleep(FULL_SECONDS)
+        yield "one disk is full"
+        yield DISK_HAS_ROOM
+
+
 def sections(share):
     count = int(share * 260_000)
     parts = [(b"%d" % number, 0, None) for number in range(count)]
@@ -233,5 +273,8 @@ def group(share):
     yield "end the client"
 
 
-_ALL = store, leases, watches, gateway, queue, delayed_jobs, sections, long_values, events, locks, group
+_ALL = (
+    empty_cluster, store, leases, watches, gateway, queue, delayed_jobs, merge, full_disk, sections,
+    long_values, events, locks, group,
+)  # fmt: skip
 LOADS = {load.__name__.replace("_", " "): load for load in _ALL}
