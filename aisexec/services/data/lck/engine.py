@@ -172,6 +172,8 @@ class Lck(Service):
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         """Apply new limits after a reload."""
         self._requests.limits = read_limits(self.context.map)
+        # Members begin a merge at different times, and all must use the options that apply at the barrier.
+        self._stop_merge()
 
     # ------------------------------------------------------------- clients
 
@@ -481,14 +483,18 @@ class Lck(Service):
             self._merging = merge, self.context.slices.run(self, merge.work())
         return self._merging
 
-    def _discard_merge(self) -> None:
-        """Stop the merge, and free the received entries and the table that is not in use."""
+    def _stop_merge(self) -> None:
+        """Stop the merge, and free the table that is not in use. `_merge` would begin again."""
         if self._merging is not None:
             merge, job = self._merging
             self._merging = None
             job.cancel()
             if merge.table.resources:
                 self.context.slices.start_in_background(merge.table.free())
+
+    def _discard_merge(self) -> None:
+        """Stop the merge, and free the received entries."""
+        self._stop_merge()
         self._exchange.discard_entries(self.context.slices)
 
     def sync_abort(self) -> None:
@@ -554,7 +560,7 @@ class Lck(Service):
 
     def _install_merge(self) -> None:
         merge, job = self._merge()
-        while job.pending:  # only beside a member of an older release
+        while job.pending:  # only beside a member of an older release, or after a reload
             job.advance(self.context.slices.pace.budget)
         resources = self.table.resources.values()
         left = [(one.name, lock.opened) for one in resources for lock in one.held.values() if lock.orphan]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from aisexec.services.base.messages import EXEC_HEADER, LEVEL_1_12_0, PROTOCOL_LEVEL
@@ -142,3 +144,26 @@ def test_synchronisation_that_is_aborted_at_any_step_leaves_the_old_tables():
     assert rotations > 10
     ring.synchronise((1, 2), (3,))
     assert [len(table) for table in ring.tables()] == [17] * 3
+
+
+def test_reload_during_the_merge_gives_all_members_the_same_table():
+    """The reload is delivered when only some members have begun their merge."""
+    ring = Ring(0, 1, budget=20)
+    ring.take(1, 1, holder=3, known_to=(1, 2, 3))
+    ring.take(5, 1, holder=3, known_to=(3,))
+    for nodeid in (1, 2):
+        ring.nodes[nodeid]._quorate_ring = 4
+    ring.begin((1, 2), (3,))
+    ring.rotate()
+    ring.sending.remove(2)  # it has sent its announcement, and is slow from now on
+    while ring.sending:
+        ring.rotate()
+    ring.sending.append(2)
+    for node in ring.nodes.values():
+        old = node.context.options
+        node.context.options = replace(old, quorum=replace(old.quorum, two_node=True))
+        node.on_reconfigured(old, node.context.options)
+    while ring.sending:
+        ring.rotate()
+    ring.activate()
+    assert [len(table) for table in ring.tables()] == [5] * 3
