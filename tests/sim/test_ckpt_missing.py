@@ -149,3 +149,35 @@ def test_empty_namesake_does_not_stand_in_for_a_checkpoint_that_is_cut_off():
     outcome = Outcome(f"{plan}{SET_DEFAULT}6 ckpt.read 2 32 a")
     assert len(outcome.calls(32, "read")[0].answer.result[0]) == SIZE
     assert outcome.sections() == {*SECTIONS, "default"}
+
+
+LATE_BOOT = """5 start 3
+5 partition 1/2/3 1
+5.3 use 3 33 ckpt
+5.3 ckpt.open 3 33 one end
+6.01 partition 1/2,3 {seconds}
+"""
+"""Node 3 starts after the cut, and a program there opens the name before node 3 has met node 2."""
+
+
+def late_boot(seconds, calls, heal=12):
+    plan = source_goes("partition 1/2,3 6", heal=heal)
+    return Outcome(plan.replace("3.5 start 3\n", LATE_BOOT.format(seconds=seconds)) + calls)
+
+
+@pytest.mark.parametrize("at", [6.1, 6.2, 6.22, 6.24, 8])
+def test_empty_namesake_of_a_node_that_joins_meanwhile_does_not_replace_the_checkpoint(at):
+    assert late_boot(4, f"{at} ckpt.create 3 33 default 20 end").sections() == {*SECTIONS, "default"}
+
+
+@pytest.mark.parametrize(("verb", "arguments"), [("read", "a"), ("overwrite", "a 1 20")])
+def test_empty_namesake_of_a_node_that_joins_meanwhile_reports_no_missing_section(verb, arguments):
+    (call,) = late_boot(4, f"8 ckpt.{verb} 3 33 {arguments}").calls(33, verb)
+    assert call.done
+
+
+def test_empty_namesake_works_once_the_checkpoint_is_lost():
+    outcome = late_boot(35, "8 ckpt.create 3 33 default 20 end", heal=43)
+    (create,) = outcome.calls(33, "create")
+    assert create.done
+    assert create.until == pytest.approx(outcome.logged("is lost")[0], abs=0.5)

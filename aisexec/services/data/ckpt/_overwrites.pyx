@@ -87,6 +87,8 @@ cdef class OverwriteRequests:
         checkpoint = handle.checkpoint
         if checkpoint is None or checkpoint.incoming is not None:
             return False
+        if not checkpoint.last_update:  # it may be the namesake of a missing checkpoint
+            return False
         if checkpoint.durable and ((persistence := self.requests.persistence) is None or not persistence.may_change()):
             return False
         size = max(request.total_size, <uint64_t>request.data_size)

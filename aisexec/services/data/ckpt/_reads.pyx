@@ -98,6 +98,8 @@ cdef class ReadRequests:
         checkpoint = handle.checkpoint
         if checkpoint is None or checkpoint.incoming is not None or checkpoint.inactive or checkpoint.durable:
             return None
+        if not checkpoint.last_update:  # it may be the namesake of a missing checkpoint
+            return None
         section = checkpoint.sections.get((<const char *>request + sizeof(Read))[:request.section_id_size])
         if section is None or section.data is None or request.data_offset > <uint64_t>len(section.data):
             return None

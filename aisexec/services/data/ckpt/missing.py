@@ -61,6 +61,15 @@ class Missing:
         namesake = self._registry.table.named(name)
         return (namesake is None or not namesake.last_update) and self.refuses(self._names.get(name))
 
+    def refuses_namesake(self, checkpoint: Checkpoint) -> bool:
+        """Do as `refuses` does for a call on an empty checkpoint that has the name of a missing one.
+
+        A node can bring it into the ring with open handles. Its first change could make it win the merge.
+        """
+        if checkpoint.last_update or checkpoint.unlinked:
+            return False
+        return self.refuses(self._names.get(checkpoint.name))
+
     @property
     def waited_until(self) -> float:
         """When a client last waited for a missing checkpoint. It is the present time meanwhile."""

@@ -195,7 +195,10 @@ class Requests:
             self._outbox.submit(Pending(user, CkptRequest.CHECKPOINT_UNLINK, None, message))
 
     def names_missing(self, pending: Pending) -> bool:
-        """Return True if an open or an unlink was accepted before its checkpoint went missing."""
+        """Return True if an operation was accepted before a checkpoint of its name went missing."""
+        if pending.checkpoint is not None:
+            is_close = pending.function == CkptRequest.CHECKPOINT_CLOSE
+            return not is_close and self._scheduler.missing.refuses_namesake(pending.checkpoint)
         if pending.function == CkptRequest.CHECKPOINT_UNLINK:
             name = CKPT_UNLINK_REQUEST.unpack(pending.request).name
         elif pending.function in (CkptRequest.CHECKPOINT_OPEN, CkptRequest.CHECKPOINT_OPEN_ASYNC):

@@ -150,6 +150,8 @@ class Scheduler:
         elif handle.checkpoint is None:  # NOT_EXIST would mean that a section is missing
             error = CsError.TRY_AGAIN if self.missing.refuses(handle.id) else CsError.BAD_HANDLE
             self.refuse(user, message, error)
+        elif not handle.checkpoint.last_update and self.missing.refuses_namesake(handle.checkpoint):
+            self.refuse(user, message, CsError.TRY_AGAIN)
         elif complete and handle.checkpoint.incoming is not None:
             self._defer(user, handle.checkpoint, message)
         elif not handle.checkpoint.durable or self._admits(user, handle.checkpoint, message, flags & _WRITE):
