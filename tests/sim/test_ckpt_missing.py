@@ -181,3 +181,17 @@ def test_empty_namesake_works_once_the_checkpoint_is_lost():
     (create,) = outcome.calls(33, "create")
     assert create.done
     assert create.until == pytest.approx(outcome.logged("is lost")[0], abs=0.5)
+
+
+def test_wait_includes_a_node_that_was_cut_off_before_the_fetch():
+    """Node 3 has a complete copy. Node 2 fetches from node 1, which restarts at once."""
+    early = "0 start 3\n2.2 partition 1,2/3 7\n"
+    outcome = Outcome(source_goes("crash 1\n5.5 start 1").replace("3.5 start 3\n", early) + SET_DEFAULT)
+    assert outcome.sections() == {*SECTIONS, "default"}
+    assert not outcome.logged("is lost")
+
+
+def test_wait_for_a_node_that_has_never_started_ends_by_itself():
+    (read,) = Outcome(source_goes("crash 1\n7 start 1").replace("3.5 start 3\n", "")).calls(12, "read")
+    assert read.answer.error == CsError.BAD_HANDLE
+    assert read.until == pytest.approx(7 + CKPT_MISSING_SECONDS, abs=0.5)

@@ -114,7 +114,7 @@ class Absence(NamedTuple):
     remaining: float
     """The seconds with quorum for which a plain checkpoint is still awaited."""
     holders: frozenset[int]
-    """The nodes that had the checkpoint or were fetching it, and have not returned without it."""
+    """The nodes that may have had the checkpoint, and have not returned without it."""
 
 
 class Digest(NamedTuple):

@@ -85,9 +85,10 @@ class Missing:
 
     def before_merge(self, uncertain: Iterable[Checkpoint]) -> Sequence[Absence]:
         """Add the checkpoints that the merge may drop from this node, and return all for the digest."""
+        # A node that was absent from the last ring can have a copy as well.
+        holders = self._members.union(self._context.options.addresses, self._context.options.learned)
         for one in uncertain:
-            wait = CKPT_MISSING_SECONDS
-            self._add(Absence(one.id, one.name, one.unlinked, one.durable, wait, self._members))
+            self._add(Absence(one.id, one.name, one.unlinked, one.durable, CKPT_MISSING_SECONDS, holders))
         return list(islice(self._absences.values(), CKPT_MISSING_MAX))
 
     def on_merged(
