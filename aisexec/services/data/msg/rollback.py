@@ -50,6 +50,7 @@ def _last_sends(queue: Queue) -> Iterator[Key]:
 
 def _append_messages(absorbed: Queue, queue: Queue) -> None:
     queue.due.update(absorbed.due)
+    queue.has_times &= absorbed.has_times
     for area, more in zip(queue.areas, absorbed.areas, strict=True):
         area.messages.extend(more.messages)
         area.lost += more.lost

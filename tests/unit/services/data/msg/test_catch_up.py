@@ -342,3 +342,16 @@ def test_durable_queue_that_absorbs_a_volatile_one_has_the_right_times(is_twin):
     assert sorted(seconds_left(node)) == sorted(seconds_left(source)) == expected
     stored = sorted(map(delay_of, node.msg.table.names[b"q"].areas[DELAYED].messages))
     assert all(delay >= 1000 * left for delay, left in zip(stored, expected, strict=True))
+
+
+def test_rollback_into_a_volatile_queue_of_the_same_name_fetches_the_times():
+    node, source = cluster(2)
+    finish(merge({1}, node))
+    later(Worker(node), 10, b"volatile")
+    finish(merge({2}, source))
+    source.durable.owner.is_durable = lambda name: True
+    later(Worker(source), 100, b"durable")
+    finish(merge({2}, source)).pass_time(30)
+    node.durable.load(source.durable.entries)
+    finish(merge({1, 2}, node, source))
+    assert sorted(seconds_left(node)) == [10, 70]
