@@ -1,7 +1,7 @@
 """The state exchange that replicated services run after each membership change.
 
-Every member announces the origin of its state. If the origins differ, the member with the lowest id of each
-origin multicasts its whole state. The service defines the entries and how they are merged. A service that
+Every member announces the origin of its state. If the origins differ, one member of each origin, normally
+the lowest, multicasts its state. The service defines the entries and how they are merged. A service that
 merges before its barrier has each sender repeat its announcement, to mark the end of its entries.
 """
 
@@ -102,8 +102,14 @@ class Exchange(Generic[E]):
         own: State,
         entries: Callable[[], Iterable[bytes]],
         unpack: Callable[[bytes], Iterable[E]],
+        preferred: frozenset[int] = frozenset(),
     ) -> None:
-        """`ident` is the message id. `entries` yields our packed entries; `unpack` decodes a chunk."""
+        """`ident` is the message id. `entries` yields our packed entries; `unpack` decodes a chunk.
+
+        The `preferred` nodes come before those with lower ids as the sender of our origin. All members of
+        that origin must name the same ones. The other members do not know them, so `complete` cannot be used.
+        """
+        self._preferred = preferred
         self._nodeid = nodeid
         self._ident = ident
         self._own = own
@@ -137,13 +143,16 @@ class Exchange(Generic[E]):
         Call it at each token visit after `send_next` has returned True, and only if every member does so.
         """
         assert self._unsent is not None
+        assert not self._preferred
         if self._nodeid in self._senders() and not self._has_marked_end:
             self._has_marked_end = multicast([pack_state(self._ident, self._own)])
         return self._senders() & members <= self._ended
 
     def _senders(self) -> set[int]:
         origins = self._origins()
-        return set(map(min, origins.values())) if len(origins) > 1 else set()
+        if len(origins) < 2:
+            return set()
+        return {min(self._preferred.intersection(members) or members) for members in origins.values()}
 
     def on_state(self, nodeid: int, message: bytes) -> None:
         """Record a delivered state message. Messages from another ring are ignored."""

@@ -90,6 +90,11 @@ class DelayTransfer:
     def _has_times(self) -> bool:
         return all(queue.has_times for queue in self._queues.values())
 
+    @property
+    def informed(self) -> frozenset[int]:
+        """The members that have reported that they have all times. Nodes that stay together agree on them."""
+        return frozenset(nodeid for nodeid, status in self._statuses.items() if status.has_times)
+
     def waker(self, queue: Queue) -> int:
         """Return the member that ends the delays of a queue, or 0 if none may do so yet.
 
@@ -105,8 +110,7 @@ class DelayTransfer:
     def replicas(self) -> Iterator[Replicas]:
         """Tell a shutdown which members have the times, and which may still lack them."""
         if self._phase is not Phase.FINISHED and self._has_times:
-            holders = {nodeid for nodeid, status in self._statuses.items() if status.has_times}
-            holders.add(self._context.nodeid)
+            holders = self.informed | {self._context.nodeid}
             yield Replicas("queues", holders, self._context.members_with(m.SERVICE) - holders)
 
     # Delivered messages.
@@ -125,10 +129,9 @@ class DelayTransfer:
             self._sender.on_delivered()
 
     def _choose_source(self) -> None:
-        statuses = self._statuses
-        informed = [nodeid for nodeid in sorted(statuses) if statuses[nodeid].has_times]
+        statuses, informed = self._statuses, self.informed
         if informed:
-            self._source = informed[0]
+            self._source = min(informed)
         else:  # only the contents have the stored delays
             self._source = max(sorted(statuses), key=lambda n: (statuses[n].is_complete, statuses[n].known))
         if len(informed) == len(statuses):

@@ -305,7 +305,8 @@ class Msg(Service):
         self._sync = self._new_sync(ring_id.seq, Origin(old_ring, min(alike)))
 
     def _new_sync(self, ring_seq: int, origin: Origin) -> Sync:
-        return Sync(self.context, self.table, self.calls.reading, self._persistence, ring_seq, origin)
+        reading, with_times = self.calls.reading, self._times.informed
+        return Sync(self.context, self.table, reading, self._persistence, ring_seq, origin, with_times)
 
     def sync_process(self) -> bool:
         return self._sync.process()

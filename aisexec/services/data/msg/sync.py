@@ -50,8 +50,13 @@ class Sync:
         persistence: Persistence | None,
         ring_seq: int,
         origin: Origin,
+        with_times: frozenset[int],
     ) -> None:
-        """Begin the exchange. Two members have the same `origin` if and only if they have the same table."""
+        """Begin the exchange. Two members have the same `origin` if and only if they have the same table.
+
+        `with_times` are the nodes that are known to have the times of its delayed jobs. One of them sends the
+        snapshot, because the times in a snapshot replace those of all members.
+        """
         self._context = context
         self._table = table
         self._reading = reading
@@ -64,6 +69,7 @@ class Sync:
             codec.state_head(ring_seq, context.wall_time, origin, offers_blocks=table.messages > 0),
             self._packed_snapshot,
             codec.unpack_entries,
+            preferred=with_times,
         )
         self._malformed: set[int] = set()
         """The nodes that sent a malformed STATE message. The merge uses what has arrived from them."""
