@@ -388,9 +388,11 @@ class Journal:
             return None  # a short transaction fits into one commit, and then needs no segment of its own
         copies = may_copy and self._to_copy() is not None and (not is_provisional or self._is_overdue())
         if not (backlog.count or copies):
-            # An empty commit can end a transaction, but a new chain needs its copies.
+            # An empty commit can end a transaction, but a new chain needs its copies. It begins even if all
+            # changes are synced, because only a write can show that a disk works again.
             needs_copies = self._index.oldest(self._current) == NO_SEGMENT and len(self._index)
-            if self.lsn == self.synced or (needs_copies and not may_copy):
+            is_due = may_copy if needs_copies else self.lsn != self.synced
+            if not is_due:
                 return None
         size = backlog.next_bytes
         # Nothing is synced until a new chain is complete, so small commits would only add syncs.

@@ -376,7 +376,7 @@ class Writer:
             if journal.bytes_waiting > pace.step_bytes:
                 journal.end_batch()
                 return  # `_on_step_done` continues when the disk has taken this batch
-            if steps == COMPARE_STEPS:
+            if steps == COMPARE_STEPS or journal.failure:  # a failed journal drops the bytes that wait
                 if self._pause is None or not self._pause.pending:
                     self._pause = self._context.call_later(pace.part_pause, self.advance)
                 return

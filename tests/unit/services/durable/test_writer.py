@@ -5,6 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from aisexec.journal.journal import Journal
+from aisexec.journal.steps import DropSegments
 from aisexec.services.durable.loader import record_of
 from aisexec.services.durable.states import NO_STATE, StateVersion
 from aisexec.services.durable.writer import COMPARE_STEPS, RETRY_AFTER, Record, Writer
@@ -83,3 +84,69 @@ def test_disk_fails_until_the_whole_state_is_written_again():
     assert on_disk_changed.call_count == 1
     assert attempt(30) is None
     assert (on_disk_changed.call_count, writer.failure) == (2, "")
+
+
+def writing(service, disk):
+    """Return a writer that has begun a view, its context, and a function that performs all its disk steps."""
+    context = Mock(nodeid=1)
+    context.machine.pace.step_bytes = MEGABYTE
+    writer = Writer(context, [service], Mock(), Mock())
+    journal = Journal(writer.value_of)
+    writer.take_over(journal, {}, Record(view(4), 10, complete=True))
+    writer.begin(view(8), 11)
+    next_step, done = context.write_journal.call_args.args
+
+    def write(fails=lambda journal: False):
+        while (step := next_step()) is not None:
+            if not isinstance(step, DropSegments) and fails(journal):
+                done("No space left on device (28)")
+                return
+            disk.carry_out(step)
+            done(None)
+
+    return writer, context, write
+
+
+def test_failed_compaction_is_repeated_without_a_further_change(monkeypatch):
+    """Changes are refused until the disk has shown that it works, so none would come."""
+    sizes = {"SEGMENT_BYTES_MIN": 8192, "SEGMENT_BYTES_MAX": 16384, "COPY_BYTES_MAX": 2000}
+    monkeypatch.setattr("aisexec.journal.journal.KEY_BYTES_MAX", 64)
+    for name, size in sizes.items():
+        monkeypatch.setattr(f"aisexec.journal.journal.{name}", size)
+    service = Mock(is_complete=True, prefix=b"x", compare=lambda: iter(()))
+    service.value_of.return_value = value = bytes(500)
+    disk = Owner().disk
+    writer, context, write = writing(service, disk)
+    keys = [b"x%d" % number for number in range(20)]
+    for key in keys:
+        writer.put(key, value)
+    write()
+    for _ in range(1000):
+        writer.put(keys[0], value)
+        write(fails=lambda journal: journal.synced == journal.lsn)
+        if writer.failure:
+            break
+    assert writer.failure
+    _, retry = context.call_later.call_args.args
+    retry()
+    write()
+    assert not writer.failure
+    assert set(keys) <= Owner(disk).values.keys()
+
+
+def test_comparison_beside_a_failing_disk_copies_one_long_value_at_a_time():
+    written = []
+
+    def compare():
+        for number in range(COMPARE_STEPS):
+            written.append(number)
+            writer.put(b"x%d" % number, bytes(2 * MEGABYTE))
+            yield
+
+    service = Mock(is_complete=True, prefix=b"x", compare=lambda: iter(()))
+    writer, _, write = writing(service, Owner().disk)
+    write(fails=lambda journal: True)
+    writer.stop()
+    service.compare = compare
+    writer.begin(view(12), 12)
+    assert written == [0]
