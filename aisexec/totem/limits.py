@@ -46,7 +46,7 @@ RESEND_MIN: Final = 0.005
 
 RESEND_OVERDUE: Final = 0.25
 """The longest pause in seconds between two retransmissions of a token, if all members run aisexec.
-After a short network outage, the ring stands still until the next retransmission.
+After a short network outage, the ring is stalled until the next retransmission.
 """
 
 RESEND_FORMING: Final = 0.02

@@ -41,7 +41,7 @@ class Confirmation(Enum):
 
     DONE = "nothing"
     ROTATION = "a rotation of the token, which shows that the other nodes could act on it"
-    RESULT = "another result, because the ring stood still during the last one"
+    RESULT = "another result, because the ring was stalled during the last one"
 
 
 class Probe:
@@ -105,7 +105,7 @@ class Probe:
 
     @property
     def may_have_ended(self) -> bool:
-        """True while a failure must not move a running service. A flapping link gets no such patience."""
+        """True while a failure must not move a running service. That does not apply to a flapping link."""
         if not self.problem or self._is_flapping:
             return False
         is_link_back = not self._check.argv and self._streak > 0
