@@ -86,6 +86,8 @@ class Probe:
         self._confirmation = Confirmation.DONE
         self._failed_at = -inf
         """When the verdict last changed to a failure."""
+        self._run_began_at = self._failed_test_began_at = -inf
+        """When the latest command began, and the earliest time at which the test behind that failure did."""
         self._kills = 0
         """The number of consecutive runs after which the guard has killed processes."""
 
@@ -123,7 +125,7 @@ class Probe:
             return
         self._confirmation = Confirmation.DONE
         # The kernel reports the return of a link, but a command's result can be as old as the outage.
-        if self._check.argv and context.standstill_at > self._failed_at - self._check.timeout:
+        if self._check.argv and context.standstill_at > self._failed_test_began_at:
             self.check_again()
             self._confirmation = Confirmation.RESULT
 
@@ -192,6 +194,7 @@ class Probe:
         command = Command(argv, env, keeps=False, leased=False, user=check.user)
         self._request = host.dispatcher.register(partial(self._on_ran, command))
         self._watch = self._request if RESIDENT in env else 0
+        self._run_began_at = host.context.now
         host.programs.run(self._request, NODE_CHECK_PREFIX + check.name, command, check.timeout)
 
     def _environment(self) -> dict[str, str]:
@@ -274,6 +277,8 @@ class Probe:
         if has_failed and self._is_serving() and not self._is_flapping:
             self._confirmation = Confirmation.ROTATION
             self._failed_at = self._host.context.now
+            # A resident command repeats its test, and each test takes at most the timeout.
+            self._failed_test_began_at = max(self._run_began_at, self._failed_at - self._check.timeout)
 
 
 class MissingUnits:
