@@ -316,14 +316,14 @@ def test_follower_waits_for_no_leader_that_starts_after_it():
     assert cluster.wait(lambda: unit_on(cluster, "beta").state == "active", 10)
 
 
-@pytest.mark.parametrize(("previous", "is_delayed"), [("", True), ("beta", False)])
-def test_move_for_a_follower_waits_for_the_end_of_a_restart(previous, is_delayed):
+@pytest.mark.parametrize("previous", ["", "beta"])
+def test_move_for_a_follower_waits_for_the_end_of_a_restart(previous):
     cluster, _ = start(db() + follower("run = /bin/web"), needs=6.0, previous=previous)
     assert cluster.order(Operation.RESTART, "db") == "OK"
     cluster.pass_time(1)
     assert cluster.order(Operation.LOCK, "web/alpha") == "OK"
     cluster.pass_time(1)
-    assert (cluster.engine().table.actives(0) == [0]) is is_delayed
+    assert cluster.engine().table.actives(0) == [0]
     assert cluster.wait(lambda: unit_on(cluster, "beta").state == "active", 20)
 
 
