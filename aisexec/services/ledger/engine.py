@@ -473,7 +473,8 @@ class Ledger(Service):
     def _join_term(self, message: BeginTerm | BeginEarlyTerm) -> None:
         """Become a witness of a new term, even if the ring has already broken."""
         facts = self.facts
-        if not message.previous == facts.memory.term != NO_TERM:
+        continues = message.previous == facts.memory.term != NO_TERM
+        if not continues:
             facts.lineage += 1
         self._adopt(message.memory.charters)
         facts.memory = message.memory.shifted(self.context.now)
