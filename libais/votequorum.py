@@ -58,6 +58,7 @@ from aisexec_ipc.structure import NamedTuple
 from aisexec_ipc.waiting import Waiter
 from libais._common.handle import ContextHandle
 from libais._common.records import record
+from libais._common.sa_types import as_bytes
 from libais._common.types import Dispatch, RingId
 from libais.errors import InvalidParamError, LibraryError
 
@@ -346,11 +347,11 @@ class Handle(ContextHandle[Event]):
         This is votequorum_set_qdevice_extra_info.  Raises NotExistError if no device is registered, and the
         errors of `qdevice_extra_info`.
         """
+        what = "votequorum_set_qdevice_extra_info"
+        info = bytes(as_bytes(info, what))
         if len(info) > EXTRA_INFO_MAX:
-            raise InvalidParamError(
-                f"votequorum_set_qdevice_extra_info: {len(info)} bytes, at most {EXTRA_INFO_MAX}"
-            )
-        self._request("votequorum_set_qdevice_extra_info", pack_set_extra_info(info))
+            raise InvalidParamError(f"{what}: {len(info)} bytes, at most {EXTRA_INFO_MAX}")
+        self._request(what, pack_set_extra_info(info))
 
     def _named(self, what: str, identifier: VotequorumRequest, name: Name) -> None:
         request = QdeviceNameRequest(identifier, QDEVICE_NAME_REQUEST.size, _name(what, name))

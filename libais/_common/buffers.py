@@ -13,13 +13,13 @@ PARTS_MAX = WRITE_PARTS_MAX - 1
 
 
 def flatten(message: Buffer | Sequence[Buffer]) -> list[Buffer]:
-    """Return the message as a short list of flat buffers.  Raises TypeError unless it is contiguous bytes."""
+    """Return the message as a short list of flat buffers.  Raises TypeError unless it is bytes-like."""
     if isinstance(message, bytes):
         return [message]
     if not isinstance(message, list | tuple):
         return [_flat(message)]
     if len(message) > PARTS_MAX:
-        return [b"".join(message)]
+        return [b"".join(map(_flat, message))]
     return [_flat(part) for part in message]
 
 

@@ -23,12 +23,18 @@ def decode(name: bytes) -> str:
 
 
 def as_bytes(data: Buffer, what: str) -> memoryview:
-    """Return a flat view of the data for the call `what`.  Raises TypeError unless it is bytes-like."""
+    """Return the bytes of any buffer, in row-major order, for the call `what`.  Raises TypeError.
+
+    Every call must measure and send this result, because `len` of an array counts its items or its rows.
+    A buffer that is not contiguous is copied.
+    """
     try:
         view = memoryview(data)
     except TypeError:
         raise TypeError(f"{what}: values must be bytes, not {type(data).__name__}") from None
-    return view.cast("B")
+    if "O" in view.format and "O" in "".join(view.format.split(":")[::2]):  # colons enclose field names
+        raise TypeError(f"{what}: values must be bytes, not an array of Python objects")
+    return view.cast("B") if view.c_contiguous and view.nbytes else memoryview(view.tobytes())
 
 
 def packed_name(what: str, name: Name) -> SaName:

@@ -162,7 +162,7 @@ class Mapping(Closing, Dictionary[Name]):
                 pass
             if self._create(name, default):
                 break
-        return bytes(default)
+        return bytes(as_bytes(default, "setdefault"))
 
     def __delitem__(self, key: Name) -> None:
         try:

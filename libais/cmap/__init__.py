@@ -55,6 +55,7 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.waiting import Waiter
 from libais._common import set_public_module
 from libais._common.handle import ContextHandle
+from libais._common.sa_types import as_bytes
 from libais._common.types import Dispatch
 from libais.cmap._iteration import Iteration
 from libais.cmap._keys import checked_key
@@ -302,7 +303,7 @@ class Handle(ContextHandle[Notification]):
 
     def set_raw(self, key: Key, type: ValueType | int, raw: bytes) -> None:
         """Set a key from raw bytes in host byte order (cmap_set(3)).  The daemon checks their length."""
-        name = checked_key("cmap_set", key)
+        name, raw = checked_key("cmap_set", key), bytes(as_bytes(raw, "cmap_set"))
         size = SET_REQUEST.size + len(raw)
         head = SetRequest(CmapRequest.SET, size, len(name), name, len(raw), type)
         self._request(f"cmap_set {decode_text(name)}", (SET_REQUEST.pack(head), raw))

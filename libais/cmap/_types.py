@@ -9,6 +9,7 @@ from aisexec_ipc.layouts.cmap import NUMBER_FORMATS, TrackEvent, ValueType
 from aisexec_ipc.structure import NamedTuple
 from libais._common.misuse import misleading
 from libais._common.records import record
+from libais._common.sa_types import as_bytes
 
 if TYPE_CHECKING:
     from libais.cmap import Track
@@ -99,9 +100,10 @@ def encode_value(kind: ValueType, value: Plain) -> bytes:
         if not isinstance(value, str | bytes):
             raise ValueError(f"{value!r} is not a string")
         return encode_text(value)
-    if not isinstance(value, bytes):
-        raise ValueError(f"{value!r} is not bytes")
-    return value
+    try:
+        return bytes(as_bytes(value, "cmap_set"))  # type: ignore[arg-type]
+    except TypeError:
+        raise ValueError(f"{value!r} is not bytes") from None
 
 
 def _encode_number(kind: ValueType, value: Plain) -> bytes:

@@ -94,7 +94,7 @@ class Channel(Closing):
         the limit on retained events is reached.
         """
         what = "saEvtEventPublish"
-        as_bytes(data, what)
+        data = as_bytes(data, what)
         if len(data) > EVENT_DATA_MAX:
             raise TooBigError(f"{what}: {len(data)} bytes, limit {EVENT_DATA_MAX}")
         if not 0 <= priority <= EvtPriority.LOWEST:

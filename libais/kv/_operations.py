@@ -7,6 +7,7 @@ from typing import Any, SupportsInt, TypeAlias
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Relation, Request, Target
+from libais._common import sa_types
 from libais.kv import _expiry
 
 Data: TypeAlias = "str | bytes | bytearray | memoryview"
@@ -19,9 +20,10 @@ def as_bytes(data: Data) -> bytes:
         return data
     if isinstance(data, str):
         return data.encode("utf-8", "surrogateescape")
-    if isinstance(data, bytearray | memoryview):
-        return bytes(data)
-    raise TypeError(f"keys and values must be bytes or str, not {type(data).__name__}")
+    try:
+        return bytes(sa_types.as_bytes(data, "the store"))
+    except TypeError:
+        raise TypeError(f"keys and values must be bytes or str, not {type(data).__name__}") from None
 
 
 def key_range(key: Data, prefix: bool, end: Data | None) -> tuple[bytes, bytes]:

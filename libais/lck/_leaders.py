@@ -14,6 +14,7 @@ from typing import Final, NamedTuple, TypeVar
 from aisexec_ipc.addresses import using_directory
 from aisexec_ipc.waiting import Waiter
 from libais import ckpt
+from libais._common.sa_types import as_bytes
 from libais.errors import BadHandleError, CheckpointLostError, ExistError, InvalidParamError
 
 T = TypeVar("T")
@@ -95,6 +96,7 @@ class LeaderValues:
 
     def store(self, name: bytes, number: int, value: bytes) -> None:
         """Store the value of the leader with fencing token `number`. Raises the errors of `Checkpoint`."""
+        value = bytes(as_bytes(value, f"leader {name!r}"))
         if len(value) > VALUE_MAX:
             raise InvalidParamError(f"leader {name!r}: value of {len(value)} bytes, limit {VALUE_MAX}")
         content = _NUMBER.pack(number) + value

@@ -81,7 +81,7 @@ from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_ipc.waiting import Waiter
 from libais._common import set_public_module, timeouts
 from libais._common.listings import Listings
-from libais._common.sa_types import NANOSECONDS, Name, decode, encode, packed_name, to_time
+from libais._common.sa_types import NANOSECONDS, Name, as_bytes, decode, encode, packed_name, to_time
 from libais._common.threads import threaded, threaded_list, threaded_open
 from libais._common.types import Dispatch
 from libais._common.waiting_calls import WaitingHandle
@@ -218,7 +218,7 @@ class Handle(WaitingHandle[Event]):
         Raises NotExistError, QueueFullError, TooBigError, and QueueNotAvailableError for an empty group.
         """
         what = f"saMsgMessageSend to {encode(destination)!r}"
-        name = encode(sender)
+        name, data = encode(sender), as_bytes(data, what)
         head = message_head(what, data, priority, type, version, name)
         try:
             self._request(what, (_send_request(what, MsgRequest.SEND, destination, head), name, data))
@@ -242,7 +242,7 @@ class Handle(WaitingHandle[Event]):
         Raises EmptyError on timeout, and the errors of `send`.
         """
         what = f"saMsgMessageSendReceive to {encode(destination)!r}"
-        name = encode(sender)
+        name, data = encode(sender), as_bytes(data, what)
         head = message_head(what, data, priority, type, version, name)
         request = _send_request(what, MsgRequest.SEND_RECEIVE, destination, head, to_time(timeout))
         try:
@@ -255,7 +255,7 @@ class Handle(WaitingHandle[Event]):
 
     def _reply(self, sender_id: int, data: Buffer, type: int, version: int, sender: Name) -> bool:
         what = "saMsgMessageReply"
-        name = encode(sender)
+        name, data = encode(sender), as_bytes(data, what)
         head = message_head(what, data, 0, type, version, name)
         size = MSG_REPLY_REQUEST.size + len(name) + head.data_size
         request = MsgReplyRequest(MsgRequest.REPLY, size, 0, sender_id, 0, head)

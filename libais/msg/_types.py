@@ -21,7 +21,7 @@ from aisexec_ipc.layouts.msg import (
     MsgStatusResponse,
 )
 from aisexec_ipc.layouts.sa import NAME_MAX, name_of
-from libais._common.sa_types import NANOSECONDS, Name, as_bytes, from_time
+from libais._common.sa_types import NANOSECONDS, Name, from_time
 from libais._common.threads import threaded
 from libais.errors import BusyError, InterruptError, InvalidParamError, TimedOutError, TooBigError
 
@@ -158,10 +158,10 @@ class GroupView:
 
 
 def message_head(
-    what: str, data: Buffer, priority: int, type: int, version: int, sender: bytes
+    what: str, data: memoryview, priority: int, type: int, version: int, sender: bytes
 ) -> MsgMessage:
     """Validate a message and build its header.  Raises TooBigError or InvalidParamError."""
-    size = len(data) if isinstance(data, bytes) else as_bytes(data, what).nbytes
+    size = len(data)
     if size > DATA_MAX:
         raise TooBigError(f"{what}: {size} bytes, limit {DATA_MAX}")
     if len(sender) > NAME_MAX:

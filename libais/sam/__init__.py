@@ -28,6 +28,7 @@ from enum import Enum, IntFlag, auto
 from typing import ClassVar, Final
 
 from aisexec_ipc.waiting import original
+from libais._common.sa_types import as_bytes
 from libais.errors import BadHandleError, CsException, InvalidParamError, LibraryError
 from libais.limits import SAM_DATA_MAX
 from libais.sam._executive import Keys, Quorum, State
@@ -249,7 +250,7 @@ class Handle:
         Raises BadHandleError after `finalize`, InvalidParamError above 64 MiB, and LibraryError.
         """
         self._check("sam_data_store", *_NOT_FINALIZED)
-        kept = data or b""
+        kept = b"" if data is None else bytes(as_bytes(data, "sam_data_store"))
         if len(kept) > SAM_DATA_MAX:
             raise InvalidParamError(f"sam_data_store: {len(kept)} bytes, at most {SAM_DATA_MAX} are kept")
         if self._pipes is not None:

@@ -55,7 +55,7 @@ def test_dead_process_is_restarted_with_its_data() -> None:
     status, lines = run(
         """
         handle = sam.Handle(0, sam.RecoveryPolicy.RESTART)
-        handle.data_store(b"from the beginning")
+        handle.data_store(memoryview(b"from the beginning").cast("H", (3, 3)))
         print("not flushed before the fork")
         instance = handle.register()
         say(instance, handle.data_restore().decode(), handle.data_getsize())
