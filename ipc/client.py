@@ -25,7 +25,7 @@ from aisexec_ipc.layouts.headers import (
 )
 from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MAX
 from aisexec_ipc.ring_sizes import RingSizes, pack_request
-from aisexec_ipc.waiting import Waiter, default_waiter, original
+from aisexec_ipc.waiting import Waiter, default_waiter, original, poll_now
 
 __all__ = ["LIMIT_BULK", "LIMIT_NORMAL", "Connection", "IpcError", "connect"]
 
@@ -67,7 +67,13 @@ def connect(
             request = pack_request(max_msg_size, ring_sizes)
         answer = _handshake(sock, service, request, timeout, waiter)
         keeps_backlog = answer.connection >> 32 == KEEPS_BACKLOGS
-        rings = _open_rings(answer, service, ring_sizes)
+        try:
+            rings = _open_rings(answer, service, ring_sizes)
+        except IpcError:
+            # A daemon that stops closes the socket, and then removes the rings.
+            if poll_now(sock.fileno(), 0) & select.POLLHUP:
+                raise IpcError(errno.ENOTCONN, f"service {service!r} closed the new connection") from None
+            raise
     except BaseException:
         sock.close()
         raise

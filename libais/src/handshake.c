@@ -166,13 +166,17 @@ SaAisErrorT ais_connect_in(struct ais_connection **connection, const char *direc
                            SaAisErrorT absent)
 {
     struct ais_connection *c = calloc(1, sizeof *c);
-    struct connect_response *response = malloc(sizeof *response);
+    struct connect_response *response = calloc(1, sizeof *response);
     SaAisErrorT result = SA_AIS_ERR_NO_MEMORY;
 
     if (c != NULL && response != NULL) {
         result = open_socket(&c->fd, directory, service, absent);
-        if (result == SA_AIS_OK)
+        if (result == SA_AIS_OK) {
             result = handshake(c, response);
+            /* A daemon that stops closes the socket without a refusal, and then removes the rings. */
+            if (result == SA_AIS_ERR_LIBRARY && response->error == 0 && ais_has_hung_up(c))
+                result = absent;
+        }
         if (result != SA_AIS_OK) {
             ipc_ring_close(c->request, 0);
             ipc_ring_close(c->response, 0);
