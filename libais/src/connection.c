@@ -3,6 +3,7 @@
 #include "connection.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <signal.h>
 #include <stdio.h>
@@ -189,12 +190,25 @@ void ais_connections_unlock(void)
     pthread_mutex_unlock(&all_lock);
 }
 
+/* Put an unconnected socket in a descriptor's place, because libev aborts if a watched one is closed. */
+static void replace_socket(int fd)
+{
+    int unconnected;
+
+    close(fd); /* first, so that a process at its limit of descriptors has a free one */
+    unconnected = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (unconnected >= 0 && unconnected != fd) {
+        (void)dup3(unconnected, fd, O_CLOEXEC);
+        close(unconnected);
+    }
+}
+
 /* Close inherited sockets in a child process: an open copy would hide the parent's exit from the daemon. */
 void ais_connections_disown(void)
 {
     for (struct ais_connection *c = all; c != NULL; c = c->next) {
         if (c->state != AIS_FOREIGN)
-            close(c->fd);
+            replace_socket(c->fd);
         c->state = AIS_FOREIGN;
         c->hung_up = 0;
     }

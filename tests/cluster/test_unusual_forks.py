@@ -118,6 +118,31 @@ assert store.get("once").version == 1
 lease.check()
 """
 
+WITH_THE_C_LIBRARY = """
+from gevent import monkey; monkey.patch_all()
+import ctypes, os
+import gevent, gevent.socket, libais
+from libais import CsError
+
+library = ctypes.CDLL(os.path.join(libais.get_library_dir(), "libais.so.1"))
+handle, descriptor = ctypes.c_uint64(), ctypes.c_int()
+assert library.cpg_initialize(ctypes.byref(handle), None) == CsError.OK
+assert library.cpg_fd_get(handle, ctypes.byref(descriptor)) == CsError.OK
+inode = os.fstat(descriptor.value).st_ino
+waiting = gevent.spawn(gevent.socket.wait_read, descriptor.value)
+gevent.idle()
+
+if (pid := os.fork()) == 0:
+    assert os.fstat(descriptor.value).st_ino != inode  # a copy would hide the parent's exit
+    assert not os.get_inheritable(descriptor.value)
+    waiting.get(timeout=20)
+    assert library.cpg_dispatch(handle, 2) == CsError.BAD_HANDLE
+    os._exit(0)
+assert os.waitpid(pid, 0)[1] == 0
+assert not waiting.ready()
+assert library.cpg_local_get(handle, ctypes.byref(ctypes.c_uint())) == CsError.OK
+"""
+
 
 @pytest.fixture(scope="module")
 def node():
@@ -125,7 +150,11 @@ def node():
         yield started
 
 
-@pytest.mark.parametrize("program", [WITHOUT_HOOKS, WITH_GREENLETS], ids=["without hooks", "with greenlets"])
+@pytest.mark.parametrize(
+    "program",
+    [WITHOUT_HOOKS, WITH_GREENLETS, WITH_THE_C_LIBRARY],
+    ids=["without hooks", "with greenlets", "with the C library"],
+)
 def test_child_works_silently_and_leaves_the_parent_alone(node, program):
     environment = {**os.environ, **node.environment}
     done = subprocess.run(
