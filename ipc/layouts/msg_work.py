@@ -33,6 +33,9 @@ BATCH_BYTES_MAX: Final = 256 * 1024
 DELAY_MAX: Final = 365 * 24 * 3600 * 1000
 """The longest delay of a job in milliseconds."""
 
+CAN_COUNT: Final = 2
+"""The lowest feature level of a daemon that knows COUNT."""
+
 
 class WorkRequest(IntEnum):
     """The request ids.  They share a socket with those of MsgRequest."""
@@ -62,6 +65,8 @@ class WorkRequest(IntEnum):
     """
     REQUEUE = 48
     """Moves up to `number` jobs here from the work queue whose name follows.  With 0, only counts them."""
+    COUNT = 49
+    """Asks for a COUNTS notice, which precedes a successful RESULT.  It needs the feature level CAN_COUNT."""
 
 
 class WorkNotice(IntEnum):
@@ -79,7 +84,9 @@ class WorkNotice(IntEnum):
     QUORUM = 43
     """`number` is 0 if the node has no quorum, and 1 if it has quorum again."""
     FEATURES = 44
-    """`number` is 1 if all members support the requests from PUT_DELAYED on, and otherwise 0."""
+    """`number` is the feature level.  It is 0 unless all members support PUT_DELAYED to REQUEUE."""
+    COUNTS = 45
+    """The JOB_COUNTS of the queue follow."""
 
 
 class WorkOutcome(IntEnum):
@@ -149,6 +156,9 @@ TAG: Final = struct.Struct("<Q")
 
 MILLISECONDS: Final = struct.Struct("<Q")
 """A delay or an extension."""
+
+JOB_COUNTS: Final = struct.Struct("<QQQ")
+"""The numbers of waiting, delayed and held jobs."""
 
 CALLS = MappingProxyType(
     {

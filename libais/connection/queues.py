@@ -233,6 +233,22 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
         call = functools.partial(self._link.await_action, what, action, seconds)
         return arun_change(self._link.session, what, call, PutLockLostError)
 
+    def counts(self, *, timeout: float | None = None) -> msg.JobCounts:
+        """Return the numbers of `waiting`, `delayed` and `unacknowledged` jobs in the whole cluster."""
+        return self._link.wait(
+            f"counting the jobs of {self._what}",
+            lambda queue, left: queue.counts(timeout=_or_forever(left)),
+            self._seconds(timeout),
+        )
+
+    async def acounts(self, *, timeout: float | None = None) -> msg.JobCounts:
+        """The asyncio form of `counts`."""
+        return await self._link.await_action(
+            f"counting the jobs of {self._what}",
+            lambda queue, left: queue.acounts(timeout=_or_forever(left)),
+            self._seconds(timeout),
+        )
+
     # --- workers -------------------------------------------------------------------------------
 
     def get(self, timeout: float | None = None) -> Job:

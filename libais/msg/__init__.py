@@ -114,7 +114,7 @@ from libais.msg._types import (
     to_notifications,
     to_status,
 )
-from libais.msg._work import RING_SIZES, ROUND_TRIP, Job, JobLostError, WorkQueue, open_request
+from libais.msg._work import RING_SIZES, ROUND_TRIP, Job, JobCounts, JobLostError, WorkQueue, open_request
 
 __all__ = [
     "DATA_MAX",
@@ -129,6 +129,7 @@ __all__ = [
     "Handle",
     "InUseError",
     "Job",
+    "JobCounts",
     "JobLostError",
     "Limit",
     "Listed",

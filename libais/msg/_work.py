@@ -20,6 +20,8 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import DATA_MAX
 from aisexec_ipc.layouts.msg_work import (
     BATCH_BYTES_MAX,
+    CAN_COUNT,
+    JOB_COUNTS,
     MILLISECONDS,
     PREFETCH_MAX,
     PUT_JOBS_MAX,
@@ -104,6 +106,18 @@ class JobLostError(BadOperationError):
         "its ack_timeout has passed, this node was cut off, or the job was already settled or purged;"
         " another worker may get it"
     )
+
+
+@dataclass(frozen=True, slots=True)
+class JobCounts:
+    """The numbers of jobs in a work queue.  Each job is in one of them."""
+
+    waiting: int
+    """The jobs that a worker can get now."""
+    delayed: int
+    """The jobs whose `delay` or `backoff` has not ended."""
+    unacknowledged: int
+    """The jobs that workers on any node hold, including prefetched ones."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -239,8 +253,10 @@ class WorkQueue(Closing):
         self._want = 0
         """The call number of the WANT that is in force, or 0."""
         self._has_quorum = True
-        self._has_features: bool | None = None
+        self._feature_level: int | None = None
         """None if the daemon does not even know the requests that depend on this."""
+        self._counts = JobCounts(0, 0, 0)
+        """The newest counts that the daemon has sent."""
         self._backoff: Backoff | None = None
         self._dead_letter = name + b".dead"
         self._kept: dict[object, int] = {}
@@ -351,6 +367,30 @@ class WorkQueue(Closing):
             if error not in (CsError.QUEUE_FULL, CsError.TRY_AGAIN) or time.monotonic() >= deadline:
                 call = f"requeue from {decode(name)!r} (jobs moved so far: {done})"
                 raise self._error(call, error, _REQUEUE_ADVICE)
+            pause = yield from _sleep(pause, deadline)
+
+    def counts(self, *, timeout: float | None = None) -> JobCounts:
+        """Return the numbers of waiting, delayed and unacknowledged jobs, from this node's copy of the queue.
+
+        Raises NotSupportedError if this node's daemon is too old.
+        """
+        return self._run(self._count(timeout))
+
+    async def acounts(self, *, timeout: float | None = None) -> JobCounts:
+        """The asyncio form of `counts`."""
+        return await self._arun(self._count(timeout))
+
+    def _count(self, timeout: float | None) -> Steps[JobCounts]:
+        if (self._feature_level or 0) < CAN_COUNT:
+            advice = "this node's daemon is older than aisexec 1.13.0; upgrade and restart it"
+            raise NotSupportedError(f"{self._what}: counts", advice=advice)
+        deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
+        while True:
+            error, _ = yield from self._call(WorkRequest.COUNT, 0, b"", deadline)
+            if error == CsError.OK:
+                return self._counts
+            if error != CsError.TRY_AGAIN or time.monotonic() >= deadline:
+                raise self._error("counts", error)
             pause = yield from _sleep(pause, deadline)
 
     # --- workers -------------------------------------------------------------------------------
@@ -560,14 +600,14 @@ class WorkQueue(Closing):
     def _end_keeping(self, job: Job, block: object, timeout: float | None) -> Steps[None]:
         """Start the timeout again after the job's last `keep` block.  Nothing depends on the answer."""
         self._kept.pop(block, None)
-        if job._tag not in self._kept.values() and self._has_features is not None:
+        if job._tag not in self._kept.values() and self._feature_level is not None:
             body = MILLISECONDS.pack(0) + pack_tags([job._tag])
             deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
             while not self._send(WorkRequest.EXTEND, 0, 1, body) and time.monotonic() < deadline:
                 pause = yield from _sleep(pause, deadline)
 
     def _require_features(self, call: str) -> None:
-        if not self._has_features:
+        if not self._feature_level:
             raise NotSupportedError(f"{self._what}: {call}", advice=_UPGRADE)
 
     # --- life cycle ----------------------------------------------------------------------------
@@ -743,7 +783,9 @@ class WorkQueue(Closing):
         elif kind == WorkNotice.QUORUM:
             self._has_quorum = bool(number)
         elif kind == WorkNotice.FEATURES:
-            self._has_features = bool(number)
+            self._feature_level = number
+        elif kind == WorkNotice.COUNTS:
+            self._counts = JobCounts(*JOB_COUNTS.unpack_from(notice, WORK_NOTICE.size))
         elif call in self._results:
             self._results[call] = error, number
 

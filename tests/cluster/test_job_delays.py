@@ -15,10 +15,17 @@ from unittest import mock
 import pytest
 
 import libais
+from aisexec_ipc.layouts.msg_work import WORK_NOTICE, WorkNotice
 from aisexec_tools.aisctl.main import main as aisctl
 from aisexec_tools.testing import dev_node
-from libais import msg
-from libais.errors import BadOperationError, InvalidParamError, NotExistError, QueueFullError
+from libais import CsError, msg
+from libais.errors import (
+    BadOperationError,
+    InvalidParamError,
+    NotExistError,
+    NotSupportedError,
+    QueueFullError,
+)
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
@@ -63,6 +70,50 @@ def test_worker_of_the_manual_survives_a_database_that_is_away_for_three_seconds
         wait_until(lambda: not handle.status("thumbnails").messages, TIMEOUT, "the queue is empty")
     worker.exception()  # closing its connection has ended the worker, possibly during its last ack
     assert (sorted(done), handle.status("thumbnails.dead").messages) == (sent, 0)
+
+
+def test_example_of_the_manual_makes_a_job_unique_and_cancels_it(cluster):
+    examples = re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.S)
+    (program,) = (one for one in examples if "def cancel" in one)
+    jobs, done = cluster.queue("unique"), []
+    names = {"work": done.append}
+    exec(program, names)
+    schedule, cancel, process = names["schedule"], names["cancel"], names["process"]
+
+    assert [schedule(cluster, jobs, name, 0.1) for name in ("a b", "a b", "c", "d")] == [1, 0, 1, 1]
+    cancel(cluster, "c")
+    cancel(cluster, "d")
+    assert schedule(cluster, jobs, "d", 3600)  # the cancelled job must not run in its place
+    for _ in range(3):
+        process(cluster, jobs.get(TIMEOUT))
+    assert (done, jobs.counts()) == (["a b"], msg.JobCounts(waiting=0, delayed=1, unacknowledged=0))
+    assert schedule(cluster, jobs, "a b", 0)
+
+
+def test_counts_follow_the_jobs_of_all_workers(cluster, handle):
+    jobs, worker = cluster.queue("counted"), cluster.queue("counted", prefetch=3)
+    assert jobs.counts() == msg.JobCounts(0, 0, 0)
+    jobs.put_many([b"job"] * 7)
+    jobs.put(b"later", delay=3600)
+    job = worker.get(TIMEOUT)
+    assert jobs.counts() == asyncio.run(worker.acounts()) == msg.JobCounts(4, 1, 3)
+    job.nack(delay=3600)
+    worker.get(TIMEOUT).ack()
+    assert jobs.counts(timeout=0) == msg.JobCounts(4, 2, 1)
+    handle.purge("counted")
+    jobs.put(b"new")
+    assert jobs.counts() == msg.JobCounts(1, 0, 0)
+    handle.unlink("counted")
+    with pytest.raises(NotExistError):
+        jobs.counts()
+
+
+def test_counts_name_the_remedy_if_the_daemon_is_too_old(handle):
+    with handle.work_queue("old") as jobs:
+        jobs._on_notice(WORK_NOTICE.struct.pack(WorkNotice.FEATURES, WORK_NOTICE.size, CsError.OK, 0, 1))
+        with pytest.raises(NotSupportedError, match=r"older than aisexec 1\.13\.0"):
+            jobs.counts()
+        jobs.put(b"delays still work", delay=1)
 
 
 @pytest.mark.parametrize(

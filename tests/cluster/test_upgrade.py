@@ -356,6 +356,7 @@ def test_delays_of_jobs_work_beside_the_previous_release(new_cluster: NewCluster
         jobs = service.work_queue("jobs", prefetch=2, ack_timeout=None)
         held = [jobs.get(TIMEOUT), jobs.get(TIMEOUT)]
         held[0].nack(delay=3600)
+        assert jobs.counts() == msg.JobCounts(waiting=0, delayed=1, unacknowledged=1)
         cluster[1].signal(signal.SIGTERM)
         cluster[1].wait()
         cluster.wait_formed((2, 3))

@@ -169,6 +169,8 @@ def test_jobs_survive_a_partition_and_the_death_of_all_nodes(new_cluster: NewClu
         wait_until(lambda: _lacks_quorum(three), PATIENT, "the worker learns that its node has no quorum")
         with pytest.raises(NoQuorumError, match="no quorum"):
             three.put(b"never", timeout=0)
+        with pytest.raises(NoQuorumError, match="no quorum"):
+            three.counts(timeout=0)
         cluster.heal()
         with pytest.raises(msg.JobLostError):
             cut_off.ack()
@@ -203,7 +205,10 @@ def test_queue_does_not_seem_empty_while_durable_state_waits(new_cluster: NewClu
             with pytest.raises(TimedOutError, match="durable state is unavailable") as raised:
                 call(timeout)
             assert not isinstance(raised.value, msg.EmptyError)
+        with pytest.raises(TimeoutError, match="counting the jobs"):
+            connected.counts(timeout=0.1)
         cluster[2].start()
+        assert connected.counts(timeout=PATIENT) == msg.JobCounts(3, 0, 0)
         assert (jobs.get(PATIENT).data, plain.get(PATIENT).data) == (b"a", b"a")
         with pytest.raises(msg.EmptyError):
             plain.get(0)

@@ -162,6 +162,7 @@ def _work_session() -> list[Step]:
         _pack(call, WorkRequest.EXTEND, 6, 0, tail=delay + msg_work.pack_tags([1])),
         _pack(call, WorkRequest.POSTPONE, 7, 0, tail=delay + msg_work.pack_tags([1])),
         _pack(call, WorkRequest.REQUEUE, 8, 5, tail=b"d"),
+        _pack(call, WorkRequest.COUNT, 9, 0),
     ]
     remote: list[jobs.WorkMessage] = [
         jobs.Hello(jobs.Version(0, 0), worker, [bytes(12)]),

@@ -76,6 +76,11 @@ class Holds:
         """Return a held job in its stored form, or b"" if it is no longer in its queue."""
         return _job_at(work_queue(self._table, name), self.lines[name].held[ident].position, ident)
 
+    def count(self, queue: Queue) -> int:
+        """Return the number of a queue's jobs that workers hold. The holds of purged jobs do not count."""
+        held = line.held if (line := self.lines.get(queue.name)) else {}
+        return sum(1 for ident, hold in held.items() if _job_at(queue, hold.position, ident))
+
     def install(self, holds: Iterable[tuple[Worker, Sequence[bytes]]]) -> None:
         """Replace the record after a membership change. Holds of jobs that no longer exist are dropped."""
         self.lines = {}

@@ -10,6 +10,7 @@ from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import Client, Context, Request
 from aisexec.services.data.msg.limits import MSG_CALLS_MAX, MSG_MOVES_MAX
+from aisexec.services.data.msg.queue import DELAYED
 from aisexec.services.data.msg.requests import Requests
 from aisexec.services.data.msg.table import Table
 from aisexec.services.data.msg.work.holds import has_room
@@ -21,7 +22,9 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import BadMessageError, pack_response
 from aisexec_ipc.layouts.msg_work import (
     CALLS,
+    CAN_COUNT,
     DELAY_MAX,
+    JOB_COUNTS,
     PREFETCH_MAX,
     TAG,
     WORK_CALL_REQUEST,
@@ -150,10 +153,24 @@ class WorkRequests:
             return CsError.OK
         if request is WorkRequest.REQUEUE:
             return self._requeue(session, call, body, number)
+        if request is WorkRequest.COUNT:
+            return self._count(session, call)
         delay, rest = split_milliseconds(body, 1, DELAY_MAX)
         if request is WorkRequest.PUT_DELAYED:
             return self._put(session, call, batch_sizes(rest, number), rest, delay)
         self.workers.settle(session, call, WorkOutcome.REJECTED, unpack_tags(rest), delay)
+        return CsError.OK
+
+    def _count(self, session: Session, call: int) -> CsError:
+        name = session.worker.name
+        if not self._replica.is_available or self._replica.is_blocked(name):
+            return CsError.TRY_AGAIN  # this node's copy of the queue or of its holds may be out of date
+        if (queue := work_queue(self._table, name)) is None:
+            return CsError.NOT_EXIST
+        held = self._replica.holds.count(queue)
+        waiting, delayed = len(queue.areas[PRIORITY].messages) - held, len(queue.areas[DELAYED].messages)
+        notify(self._context, session.client, WorkNotice.COUNTS, body=JOB_COUNTS.pack(waiting, delayed, held))
+        notify(self._context, session.client, WorkNotice.RESULT, call=call)
         return CsError.OK
 
     def _requeue(self, session: Session, call: int, dead_letter: bytes, most: int) -> CsError:
@@ -231,7 +248,7 @@ class WorkRequests:
 
     def _report(self, client: int) -> None:
         notify(self._context, client, WorkNotice.QUORUM, number=self._replica.has_quorum)
-        notify(self._context, client, WorkNotice.FEATURES, number=True)
+        notify(self._context, client, WorkNotice.FEATURES, number=CAN_COUNT)
 
 
 def _is_valid(request: WorkOpenRequest, name: bytes, dead_letter: bytes) -> bool:

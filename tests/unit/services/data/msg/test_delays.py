@@ -44,6 +44,12 @@ class Worker(PlainWorker):
         self.ask(WorkRequest.REQUEUE, most, b"dead")
         return self.result().error, self.result().number
 
+    def counts(self):
+        self.ask(WorkRequest.COUNT)
+        if self.result().error != CsError.OK:
+            return self.result().error
+        return work.JOB_COUNTS.unpack_from(self.notices(WorkNotice.COUNTS)[-1], work.WORK_NOTICE.size)
+
     def gets_after(self, seconds):
         """Wait for jobs, assert that none comes early, and return the data and deliveries of the first."""
         assert self.take() == []
@@ -65,6 +71,19 @@ def test_delayed_jobs_come_in_the_order_of_their_times_and_hold_up_no_others():
     assert worker.gets_after(1.99) == [(b"c", 1)]
     assert ring.agree()
     assert not any(node.msg.table.names[b"q"].due for node in nodes)
+
+
+def test_counts_include_the_workers_of_other_nodes_until_those_leave():
+    nodes, _ = cluster(2)
+    sender, worker = Worker(nodes[0]), Worker(nodes[1], prefetch=2)
+    sender.push(b"a", b"b", b"c", b"d", b"e")
+    sender.later(60, b"f")
+    worker.take()
+    assert sender.counts() == worker.counts() == (3, 1, 2)
+    Ring(*nodes, Node(3))
+    assert sender.counts() == (3, 1, 2)
+    Ring(nodes[0])
+    assert sender.counts() == (5, 1, 0)
 
 
 def test_delay_keeps_its_end_while_every_node_is_replaced():
