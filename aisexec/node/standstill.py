@@ -7,12 +7,9 @@ from typing import Final, cast
 
 from aisexec.node.sync import Sync
 from aisexec.services.base.service import Service
-from aisexec.services.data.ckpt.engine import Ckpt
-from aisexec.services.durable.engine import Durable
 from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.core import State
 from aisexec.totem.stack import Totem
-from aisexec_ipc.limits import STANDSTILL_MAX
 
 TOKEN_WAIT: Final = 0.05
 """Seconds since the token's last visit after which a node that has something to send counts as waiting."""
@@ -47,14 +44,5 @@ class Standstill:
         is_blocked = core.state is not State.OPERATIONAL or self._totem.stalls.is_suspected
         if is_token_late or is_blocked or self.is_ring_unsettled:
             return now
-        # Durable writes wait longer than the ring if a lost node has to be fenced first. They can also wait
-        # for an operator, and hung programs must not be safe for all that time. Without quorum, they are
-        # refused instead.
-        durable = cast("Durable | None", self._services.get(Durable.id))
-        paused_until = min(now, durable.paused_until) if durable and durable.context.quorate else 0.0
-        if paused_until > self.synchronised_at + STANDSTILL_MAX:
-            paused_until = 0.0
-        # A call also waits for a checkpoint that this node is fetching, or that only absent nodes have.
-        checkpoints = cast("Ckpt | None", self._services.get(Ckpt.id))
-        awaited_until = min(now, checkpoints.awaited_until) if checkpoints else 0.0
-        return max(core.token_resumed_at, self.synchronised_at, paused_until, awaited_until)
+        waits = (service.waited_until for service in self._services.values())
+        return max(core.token_resumed_at, self.synchronised_at, *waits)

@@ -8,10 +8,12 @@ from pathlib import Path
 class Fence:
     """A fence command that records the node's name and always succeeds."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, seconds: float = 0.0) -> None:
+        """The command takes `seconds`."""
         self._called = directory / "fenced"
         command = directory / "fence"
-        command.write_text(f"#!/bin/sh\necho $1 >>{self._called}\n")
+        pause = f"sleep {seconds}\n" if seconds else ""
+        command.write_text(f"#!/bin/sh\n{pause}echo $1 >>{self._called}\n")
         command.chmod(0o755)
         self.section = f"amf {{\n    fence: {command}\n}}\n"
         """The section of corosync.conf that configures this command."""

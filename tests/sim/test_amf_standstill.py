@@ -9,15 +9,17 @@ import pytest
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from aisexec.node.standstill import Standstill
+from aisexec.services.base.client_waits import RETRY_TIME
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.data.ckpt.receiver import Receiver
+from aisexec.services.data.lck.engine import Lck
 from aisexec.services.failover.amf.api import healthchecks
 from aisexec.services.failover.amf.messages import Continue
 from aisexec_ipc.layouts.amf import Invoked
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.network import Fault, Network
 from aisexec_tools.sim.cluster.software import SA_AWARE_COMMAND
-from aisexec_tools.sim.services.amf.blocking_calls import BLOCKS, CHECKPOINT
+from aisexec_tools.sim.services.amf.blocking_calls import BLOCKS, CHECKPOINT, LOCK, LOCKS
 from tests.harness.failover import Failover
 from tests.harness.shared.sim.configurations import FENCE
 from tests.harness.simulated import FAST
@@ -102,11 +104,8 @@ def test_blocked_component_survives_the_pause_of_another_node(seconds):
     assert ends(cluster) == []
 
 
-@pytest.mark.parametrize("is_noticed", [True, False])
-def test_component_survives_the_wait_for_a_checkpoint_that_an_absent_node_has(monkeypatch, is_noticed):
+def with_missing_checkpoint(monkeypatch):
     """Only gamma has the checkpoint, and the others never finish their fetch before it is cut off."""
-    if not is_noticed:
-        monkeypatch.setattr(Ckpt, "awaited_until", 0.0)
     cluster = serving(keys={}, blocks=False)
     cluster.partition([1, 2], [3])
     cluster.settle([1, 2])
@@ -118,6 +117,14 @@ def test_component_survives_the_wait_for_a_checkpoint_that_an_absent_node_has(mo
         cluster.settle([1, 2, 3])
         cluster.partition([1, 2], [3])
         cluster.settle([1, 2])
+    return cluster
+
+
+@pytest.mark.parametrize("is_noticed", [True, False])
+def test_component_survives_the_wait_for_a_checkpoint_that_an_absent_node_has(monkeypatch, is_noticed):
+    if not is_noticed:
+        monkeypatch.setattr(Ckpt, "waited_until", 0.0)
+    cluster = with_missing_checkpoint(monkeypatch)
     cluster.node("alpha").guard.inject(BLOCKS, "server", 1000)
     cluster.pass_time(20)
     cluster.heal()
@@ -138,9 +145,139 @@ def hang(cluster):
 def test_hung_component_gets_no_extra_time_on_a_sound_ring(idle):
     cluster = serving()
     cluster.pass_time(idle)
+    assert_no_extra_time(cluster)
+
+
+def assert_no_extra_time(cluster):
     asked_at = hang(cluster)
     assert cluster.wait(lambda: cluster.engine()._requests.healthchecks_late, 10)
     assert cluster.now - asked_at == pytest.approx(DURATION, abs=0.001)
+
+
+def test_call_that_is_not_repeated_excuses_no_hung_component(monkeypatch):
+    cluster = with_missing_checkpoint(monkeypatch)
+
+    def open_once(client):
+        client.should_retry = lambda pending: False
+        client.want_open(CHECKPOINT, "end")
+
+    cluster.connect(1, 71, "ckpt", open_once)
+    cluster.pass_time(RETRY_TIME / 2)
+    assert cluster.engine().context.standstill_at == cluster.engine().context.now
+    cluster.pass_time(RETRY_TIME)
+    assert_no_extra_time(cluster)
+
+
+def lose_holder(cluster, nodeid=3, name=LOCK):
+    """Let a node take a lock, and lose that node at once."""
+    holders = []
+
+    def take(client):
+        holders.append(client)
+        client.want_open(name)
+        client.want_lock("exclusive", "10")
+
+    cluster.connect(nodeid, 70, "lck", take)
+    assert cluster.wait(lambda: holders and holders[0]._held, 10)
+    cluster.nodes[nodeid].end("lost")
+
+
+def locking(nodes=3, keys=(), **options):
+    cluster = serving(nodes, keys, blocks=False, **options)
+    cluster.node("alpha").guard.inject(LOCKS, "server", 1000)
+    cluster.pass_time(3 * PERIOD)
+    return cluster
+
+
+def assert_continues(cluster):
+    """Check that the component outlasts the loss, and takes its lock again."""
+    cluster.pass_time(40)
+    locks = cluster.node("alpha").executive.services[Lck.id]
+    granted = locks.counters()["granted"]
+    assert cluster.wait(lambda: locks.counters()["granted"] > granted, 2 * PERIOD)
+    assert ends(cluster) == []
+
+
+@pytest.mark.parametrize("phase", [0.0, 0.7, 1.4])
+@pytest.mark.parametrize("is_held", [False, True], ids=["free", "held"])
+@pytest.mark.parametrize("keys", [{}, FENCE], ids=["lease", "fence"])
+def test_component_survives_the_wait_for_a_lock_in_doubt(keys, is_held, phase):
+    cluster = locking(keys=keys)
+    cluster.fence_devices.delay = 9.0
+    cluster.pass_time(phase)
+    lose_holder(cluster, name=LOCK if is_held else "other")
+    assert_continues(cluster)
+
+
+def test_component_survives_the_wait_for_a_lock_of_its_only_peer():
+    cluster = locking(2, FENCE, quorum=QuorumOptions(two_node=True))
+    cluster.fence_devices.delay = 9.0
+    lose_holder(cluster, 2)
+    assert_continues(cluster)
+
+
+def test_component_is_killed_if_the_lock_service_reports_no_wait(monkeypatch):
+    """This planted fault shows that the simulated component really waits for the lost node's lock."""
+    monkeypatch.setattr(Lck, "waited_until", 0.0)
+    cluster = locking()
+    lose_holder(cluster)
+    assert cluster.wait(lambda: ends(cluster), 40)
+
+
+def test_wait_for_a_live_holder_fails_the_health_check():
+    cluster = locking()
+    cluster.connect(3, 70, "lck", lambda client: (client.want_open(LOCK), client.want_lock("exclusive", "9")))
+    assert cluster.wait(lambda: cluster.engine()._requests.healthchecks_late, PERIOD + DURATION + 0.1)
+
+
+def test_lock_in_doubt_that_no_local_client_wants_excuses_no_hung_component():
+    cluster = serving(keys=FENCE, blocks=False)
+    cluster.fence_devices.delay = 30.0
+    lose_holder(cluster)
+    cluster.settle([1, 2])
+    cluster.pass_time(1)
+    assert_no_extra_time(cluster)
+    assert not cluster.node("alpha").executive.services[Lck.id].table.grants_everything
+
+
+def test_component_that_waits_for_a_lock_in_doubt_is_replaced_at_the_limit(monkeypatch):
+    monkeypatch.setattr(healthchecks, "STANDSTILL_MAX", 15.0)
+    cluster = locking(keys=FENCE)
+    cluster.fence_devices.delay = 30.0
+    lose_holder(cluster)
+    lost_at = cluster.now
+    assert cluster.wait(lambda: cluster.engine()._requests.healthchecks_late, 30)
+    assert 15.0 <= cluster.now - lost_at <= 15.0 + PERIOD + 2 * DURATION
+
+
+CALLS = {
+    "lck": lambda client: (client.want_open(LOCK), client.want_lock("exclusive", "60")),
+    "ckpt": lambda client: client.want_open(CHECKPOINT, "end"),
+    "msg": lambda client: client.want_open("queue", "1000", "end"),
+    "kv": lambda client: client.want_put("key", "10"),
+}
+"""For each service, a call that needs the other nodes."""
+
+
+@pytest.mark.parametrize("service", CALLS)
+@pytest.mark.parametrize("lacks", ["fence", "quorum"])
+def test_each_service_reports_the_wait_of_a_call(service, lacks):
+    keys = {**DURABLE, **FENCE, "msg.durable": text("*")}
+    cluster = serving(2, keys, blocks=False, quorum=QuorumOptions(two_node=lacks == "fence"))
+    cluster.fence_devices.delay = 15.0
+    cluster.node("beta").end("crash")
+    cluster.settle([1])
+    cluster.pass_time(2)
+    executive = cluster.node("alpha").executive
+    (engine,) = (one for one in executive.services.values() if one.socket == service)
+    assert engine.waited_until == 0.0
+    cluster.connect(1, 70, service, CALLS[service])
+    cluster.pass_time(RETRY_TIME / 2)
+    assert engine.waited_until == engine.context.standstill_at == executive.now
+    if lacks == "quorum":
+        cluster.node("beta").start()
+    cluster.pass_time(30)
+    assert engine.waited_until < executive.now - 5
 
 
 def test_hung_component_is_replaced_soon_after_the_new_ring():
@@ -217,7 +354,7 @@ def test_hung_component_gets_no_extra_time_on_a_slow_and_busy_ring():
 
 
 def test_ring_without_quorum_does_not_stand_still():
-    """Durable writes are refused there instead of waiting, so a silent SAM child is hung."""
+    """The component has been stopped, and no call waits. So a silent SAM child is hung."""
     cluster = serving()
     cluster.faults.append(Fault(loss=1.0, sides={1: 1}))
     cluster.settle([1])

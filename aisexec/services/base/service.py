@@ -125,9 +125,9 @@ class Context(Protocol):
     def standstill_at(self) -> float:
         """When the ring last stood still, so that clients' calls waited. It is `now` meanwhile.
 
-        The ring stands still while its token is overdue, a message cannot be delivered, or a new ring forms,
-        and then until durable writes resume. An idle ring that has only just lost its token shows that after
-        `want_token`. A client's wait for a checkpoint that this node lacks counts, too.
+        The ring stands still while its token is overdue, a message cannot be delivered, or a new ring forms.
+        An idle ring that has only just lost its token shows that after `want_token`. The waits that services
+        report in `Service.waited_until` count, too.
         """
 
     @property
@@ -388,6 +388,15 @@ class Service:
     def take_pipelines(self) -> Mapping[int, Pipeline]:
         """Return the clients that have made calls since the last time, if responses do not count these."""
         return {}
+
+    @property
+    def waited_until(self) -> float:
+        """When a local client's call last waited here for a lost or returning node. It is `now` meanwhile.
+
+        Health checks do not count such a wait. It is 0 if no call has waited. Totem's own pauses and the
+        synchronisation need not be reported. See aisexec.services.base.client_waits.
+        """
+        return 0.0
 
     def restore(self) -> None:
         """Read stored state. This may wait for the disk, and precedes `start` of all services."""

@@ -18,7 +18,6 @@ partition can resume without it. See docs/protocol/services.md.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from math import inf
 from typing import ClassVar, Final, TypeVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
@@ -45,6 +44,7 @@ from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.facts import UNLISTED
 from aisexec.totem.types import Configuration, RingId
+from aisexec_ipc.limits import STANDSTILL_MAX
 from aisexec_ipc.state_keys import COPYING, FORCE_RESUME_KEY, LOADING, WAITING_TO_WRITE
 
 REPLY_INTERVAL: Final = 1.0
@@ -103,6 +103,7 @@ class Durable(Service):
         self.reporter = Reporter(context, ledger)
         self._writable_until = 0.0
         self._resumed_at = 0.0
+        self._synchronised_at = 0.0
         self._synchronised = False
         self._is_leaving = False
 
@@ -129,9 +130,15 @@ class Durable(Service):
         return self._agreement.view is not None
 
     @property
-    def paused_until(self) -> float:
-        """When durable writes last resumed: infinity while they are interrupted, and 0 if none ever ran."""
-        return inf if self._resumed_at and not self.is_writable else self._resumed_at
+    def waited_until(self) -> float:
+        """Report an interruption of durable writes, as for a fence, on behalf of all owners.
+
+        It can also last until an operator acts, and hung programs must not be safe for all that time.
+        Without quorum, writes are refused instead, and each owner reports its refusals.
+        """
+        is_interrupted = self._resumed_at > 0 and (not self.is_writable or self.awaits_second_disk)
+        until = self.context.now if is_interrupted else self._resumed_at
+        return until if self.context.quorate and until <= self._synchronised_at + STANDSTILL_MAX else 0.0
 
     @property
     def _present_owners(self) -> list[Owner]:
@@ -681,6 +688,7 @@ class Durable(Service):
     def on_synchronised(self) -> None:
         """Start a view if the ring may resume."""
         self._synchronised = True
+        self._synchronised_at = self.context.now
         self._agreement.evaluate()
         self._report()
         self._send_status()

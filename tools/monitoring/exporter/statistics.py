@@ -144,7 +144,7 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.srp.time_since_standstill",
-        "* milliseconds since the ring last stood still, so that calls waited; 0 while it does",
+        "* milliseconds since calls last waited for the ring or for a lost node; 0 while they do",
         "totem_standstill_age_seconds",
         MILLI,
     ),

@@ -130,7 +130,6 @@ class Ckpt(Service):
         self._sender, self._receiver = self._transfer.sender, self._transfer.receiver
         self._scheduler.on_client_waiting = self._transfer.on_client_waiting
         self.registry.on_fetch_cancelled = self._on_fetch_cancelled
-        self._transfer_awaited_until = 0.0
         self._persistence: Persistence | None = None
         """The persistence layer, or None if the node has no durable-state service."""
         if durable is not None:
@@ -153,11 +152,10 @@ class Ckpt(Service):
         return self._ledger is not None and self._ledger.decision.has_left(nodeid, Use.DURABLE)
 
     @property
-    def awaited_until(self) -> float:
-        """When a local client last waited for a checkpoint that this node lacks. It is `now` meanwhile."""
-        if any(checkpoint.waiting for checkpoint in self._receiver.incomplete):
-            return self.context.now
-        return max(self._transfer_awaited_until, self._missing.waited_until)
+    def waited_until(self) -> float:
+        """Report the calls that wait for a transfer, and those that were refused for now."""
+        is_waiting = any(checkpoint.waiting for checkpoint in self._receiver.incomplete)
+        return self._scheduler.waits.until(is_waiting=is_waiting)
 
     @property
     def is_absent(self) -> bool:
@@ -513,7 +511,7 @@ class Ckpt(Service):
         """Serve the clients that were waiting for a checkpoint's transfer to this node."""
         waiting, checkpoint.waiting = sorted(checkpoint.waiting), set()
         if waiting:
-            self._transfer_awaited_until = self.context.now
+            self._scheduler.waits.note_wait()
         self._scheduler.retry(waiting)
         if self._persistence is not None and checkpoint.durable:
             self._persistence.on_transfer_complete()

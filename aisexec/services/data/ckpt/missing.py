@@ -43,18 +43,12 @@ class Missing:
         self._counted_at = inf
         """The time up to which the remaining waits are reduced, or infinity while they do not run."""
         self._alarm: Alarm | None = None
-        self._wanted: set[CheckpointId] = set()
-        """The checkpoints among `_absences` for which a call has been refused."""
-        self._waited_until = 0.0
 
     # Clients.
 
     def refuses(self, ident: CheckpointId | None) -> bool:
         """Return True if a call must be tried again later, because its checkpoint may still return."""
-        if ident not in self._absences:
-            return False
-        self._wanted.add(ident)
-        return True
+        return ident in self._absences
 
     def refuses_name(self, name: bytes) -> bool:
         """Do as `refuses` does for an open or an unlink, unless a namesake has been written to."""
@@ -69,11 +63,6 @@ class Missing:
         if checkpoint.last_update or checkpoint.unlinked:
             return False
         return self.refuses(self._names.get(checkpoint.name))
-
-    @property
-    def waited_until(self) -> float:
-        """When a client last waited for a missing checkpoint. It is the present time meanwhile."""
-        return self._context.now if self._wanted else self._waited_until
 
     # Ring changes.
 
@@ -120,10 +109,8 @@ class Missing:
         )
 
     def _keep(self, absences: Iterable[Absence]) -> None:
-        self._waited_until = self.waited_until
         self._absences = {one.id: one for one in absences}
         self._names = {one.name: one.id for one in self._absences.values() if not one.unlinked}
-        self._wanted &= self._absences.keys()
         self._logged &= self._absences.keys()
 
     # The end of the wait.

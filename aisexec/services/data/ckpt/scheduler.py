@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from aisexec.services.base.client_waits import ClientWaits
 from aisexec.services.base.service import Context
 from aisexec.services.data.ckpt.limits import CKPT_QUEUE_BYTES_MAX, CKPT_QUEUE_MAX
 from aisexec.services.data.ckpt.missing import Missing
@@ -39,6 +40,7 @@ class Scheduler:
         self.persistence: Persistence | None = None
         """The persistence layer, or None if this node does not support durable checkpoints."""
         self.deferred = 0
+        self.waits = ClientWaits(context)
 
     # Queueing.
 
@@ -77,6 +79,8 @@ class Scheduler:
 
     def refuse(self, user: User, message: bytes, error: CsError) -> None:
         """Respond to a request with only a result code."""
+        if error is CsError.TRY_AGAIN:  # the checkpoint is missing, or durable state is unavailable
+            self.waits.note_refusal()
         request = REQUEST_HEADER.unpack(message).id
         if request == CkptRequest.WRITE:
             self._context.respond(user.id, write_response(error, 0))

@@ -109,6 +109,11 @@ class Calls:
         if self._alarm is None:
             self._alarm = self._context.call_later(CALL_TIMEOUT, self._expire)
 
+    @property
+    def is_empty(self) -> bool:
+        """True if no call waits for its answer."""
+        return not self._calls
+
     def get(self, serial: int) -> Call | None:
         """Return a call, unless it has ended."""
         return self._calls.get(serial)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
+from aisexec.services.base.client_waits import ClientWaits
 from aisexec.services.base.service import Client, Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.data.kv.answers import Answers, keys_in
@@ -41,6 +42,7 @@ class Clients:
         self._answers = Answers(context)
         self.calls = Calls(context, self.fail)
         self.watches = Watches(self._answers)
+        self.waits = ClientWaits(context)
         self._header = Header(0, context.nodeid, 0, 0)
         """The newest state that is known to be committed."""
         self._uncommitted: deque[_Uncommitted] = deque()
@@ -87,6 +89,8 @@ class Clients:
 
     def fail(self, caller: Caller, error: Error) -> None:
         """Answer a call that the store has not answered."""
+        if error in (Error.NO_QUORUM, Error.TIMEOUT):
+            self.waits.note_refusal()
         self._answer(caller, Failure(error))
 
     def cancel(self, caller: Caller, number: int) -> None:

@@ -228,6 +228,12 @@ class KeyValue(KeyValueSocket):
     def _is_serving(self) -> bool:
         return self._phase is Phase.EQUAL and self._durable.is_writable
 
+    @property
+    def waited_until(self) -> float:
+        """Report the calls that wait for durable state, or for the members to have the same store."""
+        is_serving = self._is_serving and self._has_store and self._durable.accepts_changes
+        return self._clients.waits.until(is_waiting=not is_serving and not self._clients.calls.is_empty)
+
     def fence_rank(self, nodeid: int, name: str) -> int:
         """Return 1 for the node that the value of `kv.leader_key` names, and -1 for one that lacks the store.
 
@@ -553,6 +559,8 @@ class KeyValue(KeyValueSocket):
             self._serve_clients()
 
     def _serve_clients(self) -> None:
+        if not self._clients.calls.is_empty:
+            self._clients.waits.note_wait()
         store, position = self.replica.store, self._durable.position
         self._has_store, self._catch_up, is_replaced = True, None, store.stamp != self._served_stamp
         self._clients.on_serving(position, is_replaced=is_replaced)

@@ -96,6 +96,7 @@ class Lck(Service):
         policy = GrantPolicy(
             self._can_rely_on_grants,
             self._withholds,
+            lambda: bool(self._lost) or not self.table.grants_everything,
             self._reconcile,
             lambda: self._lease.seconds if self._may_be_replaced else None,
             self._lease.start,
@@ -153,6 +154,11 @@ class Lck(Service):
             "deadlocks": requests.deadlocks,
             "lost": requests.lost,
         }
+
+    @property
+    def waited_until(self) -> float:
+        """Report the requests that wait, or were refused for now, while locks are in doubt."""
+        return self._requests.waits.until(is_waiting=self._requests.waits_for_lost_node)
 
     @property
     def sessions(self) -> Iterable[Session]:
@@ -376,6 +382,7 @@ class Lck(Service):
             self._quorate_ring = self.context.newest_quorum.of(self._ring_seq)
         # A member without a ledger allows an upgrade, and all members must compute the same table.
         upgrades = not table.present <= self._ledger.members
+        self._requests.note_wait()
         table.set_granting(message.time, allowed=allowed, own=own, upgrades=upgrades)
         if allowed:
             self._log_lost_nodes()
@@ -410,6 +417,7 @@ class Lck(Service):
     def _on_expire_node(self, nodeid: int, data: bytes) -> None:
         message = codec.decode_expire_node(data)
         if message.ring_seq == self._ring_seq and message.lost_nodeid not in self.table.present:
+            self._requests.note_wait()
             self._lost.discard(message.lost_nodeid)
             self.table.leave(message.lost_nodeid, message.time)
             self._notify_clients()

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple, cast
 
 from aisexec.config.types.lease_length import STOPPING
 from aisexec.services.base.calls import request_table, with_client_state
+from aisexec.services.base.client_waits import ClientWaits
 from aisexec.services.base.deadlines import Deadlines
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import Client, Context, Request
@@ -93,6 +94,8 @@ class GrantPolicy(NamedTuple):
     """Returns True if it is safe to tell local clients of a grant now."""
     is_quarantined: Callable[[Lock], bool]
     """Returns True if a client elsewhere may still be using a lock that conflicts with the given one."""
+    is_in_doubt: Callable[[], bool]
+    """Returns True while an absent node may still hold locks."""
     reconcile: Callable[[], None]
     """Calls `Requests.reconcile` and delivers the resulting notifications."""
     seconds_left: Callable[[], float | None]
@@ -112,6 +115,7 @@ class Requests:
         self._is_leaving = False
         """True once the node is shutting down; its clients then get no more locks."""
         self._retry: Alarm | None = None
+        self.waits = ClientWaits(context)
         self._table = table
         self._outbox = outbox
         self.limits = limits
@@ -160,6 +164,20 @@ class Requests:
     def has_holders(self) -> bool:
         """True if a local client holds a lock and has not been told that it is lost."""
         return len(self.holders) > len(self._reported_lost)
+
+    @property
+    def waits_for_lost_node(self) -> bool:
+        """True if a local request has been queued while locks are in doubt.
+
+        Its own lock need not be in doubt, because a live holder can be waiting for one that is.
+        """
+        queued = (pending.reply is not Reply.RESPONSE for pending in self._pending.values())
+        return self._policy.is_in_doubt() and any(queued)
+
+    def note_wait(self) -> None:
+        """Remember a wait for a lost node. Call this before a step that can end it."""
+        if self.waits_for_lost_node:
+            self.waits.note_wait()
 
     # Clients.
 
@@ -368,10 +386,13 @@ class Requests:
         This is used for quarantined locks, and when a node that was paused processes an old grant.
         """
         pending.withheld = True
+        self.waits.note_refusal()
         if self._retry is None or not self._retry.pending:
             self._retry = self._context.call_later(WITHHELD_RETRY, self._policy.reconcile)
 
     def _report(self, serial: int, pending: PendingLock, result: Result) -> None:
+        if result is Result.NO_QUORUM:
+            self.waits.note_refusal()
         self._reply(serial, pending, *ANSWERS[result])
 
     def _reply(
@@ -413,6 +434,7 @@ class Requests:
         if pending is None:
             return
         self.timed_out += 1
+        self.note_wait()
         pending.session.locks.pop(pending.lock, None)
         self._send_unlock(serial)
         self._reply(serial, pending, CsError.TIMEOUT, LckStatus.WAITS)

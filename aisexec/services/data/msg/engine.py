@@ -129,6 +129,23 @@ class Msg(Service):
     def is_absent(self) -> bool:
         return self._persistence is not None and self._persistence.is_absent
 
+    @property
+    def _holds_calls(self) -> bool:
+        """True if a local call is unanswered while the node waits for quorum, or for message contents."""
+        transfer = self._transfer
+        is_held_up = self._outbox.closed or not self.work.has_quorum or transfer.lacking or transfer.donors
+        return bool(is_held_up) and (self.calls.has_unanswered or self._work_calls.has_unanswered)
+
+    @property
+    def waited_until(self) -> float:
+        """Report the held and the refused calls. A wait for a message or a job ends by its own timeout."""
+        return self.calls.waits.until(is_waiting=self._holds_calls)
+
+    def _note_wait(self) -> None:
+        """Remember that calls are held. Call this before a step that can release them."""
+        if self._holds_calls:
+            self.calls.waits.note_wait()
+
     def replicas(self) -> Iterator[Replicas]:
         if self.table.queues or self.table.groups:
             # Members that wait for quorum do not announce that they have received everything.
@@ -226,6 +243,7 @@ class Msg(Service):
         if not isinstance(operation, Complete):
             self._operations.apply(Key(nodeid, serial), time, operation)
         elif operation.ring_seq == self._sync.ring_seq:
+            self._note_wait()
             self._transfer.lacking.pop(nodeid, None)
             self._release_results()
             self.work.say_hello()
@@ -261,6 +279,7 @@ class Msg(Service):
         if ring_seq != self._sync.ring_seq:
             return
         if donors := self._transfer.donors.get(name):
+            self._note_wait()
             donors.discard(nodeid)
             if not donors:
                 del self._transfer.donors[name]
@@ -366,6 +385,7 @@ class Msg(Service):
         """Suspend or resume the service. It is suspended without quorum only if `partition: wait` is set."""
         if not self.table.synchronised:
             return
+        self._note_wait()
         mode = self._mode
         if self._waits_for_quorum:
             self._pause(Mode.SUSPENDED if mode is Mode.SERVING else mode)

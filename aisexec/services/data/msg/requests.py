@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from aisexec.services.base.calls import request_table, requested_name, with_client_state
+from aisexec.services.base.client_waits import ClientWaits
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import Client, Context, Pipeline, Request
@@ -146,11 +147,17 @@ class Requests:
         They belong to safe sends delivered during a membership change, and to operations in flight when
         quorum was lost.
         """
+        self.waits = ClientWaits(context)
         self.sent = 0
         self.full = 0
         """Counts the sends that failed with QUEUE_FULL."""
         self.late = 0
         """Counts the replies that arrived after their caller had stopped waiting."""
+
+    @property
+    def has_unanswered(self) -> bool:
+        """True if an operation of a local client is in flight, or its result is withheld."""
+        return bool(self._pending or self._delayed)
 
     def handlers(self) -> Mapping[int, Request]:
         immediate: dict[MsgRequest, Handler] = {
@@ -260,6 +267,8 @@ class Requests:
         if pending is None:
             return
         if error is not CsError.OK:
+            if error is CsError.TRY_AGAIN:  # durable state is unavailable
+                self.waits.note_refusal()
             self.full += error is CsError.QUEUE_FULL
             self.late += error is CsError.NOT_EXIST and pending.request in _REPLIES
         if self._outbox.closed if self._table.synchronised else (self.safe and pending.request in _SENDING):
@@ -349,7 +358,10 @@ class Requests:
     def _check_durable(self) -> CsError:
         if self.persistence is None:
             return CsError.NOT_SUPPORTED
-        return CsError.OK if self.persistence.may_change() else CsError.TRY_AGAIN
+        if self.persistence.may_change():
+            return CsError.OK
+        self.waits.note_refusal()
+        return CsError.TRY_AGAIN
 
     def _check_open(self, conn: Connection, request: MsgOpenRequest, name: bytes) -> CsError:
         limits, attributes = self.limits, request.attributes
@@ -615,6 +627,7 @@ class Requests:
         if reader is None:
             self._answer_get(conn, CsError.BAD_HANDLE)
         elif self.reading.removes_first and self._cannot_remove(reader):
+            self.waits.note_refusal()
             self._answer_get(conn, CsError.TRY_AGAIN)
         elif self.reading.take(reader, conn.client.id, room, until):
             pass

@@ -29,7 +29,7 @@ from aisexec_tools.sim.guard.machine import MANNERS, OPERATIONS
 from aisexec_tools.sim.guard.processes import KILLED
 from aisexec_tools.sim.programs.caller import Caller
 from aisexec_tools.sim.programs.program import Pending, Recorder, pack
-from aisexec_tools.sim.services.amf.blocking_calls import BLOCKS, BlockingCalls
+from aisexec_tools.sim.services.amf.blocking_calls import BLOCKS, LOCKS, BlockingCalls
 from aisexec_tools.sim.services.amf.cluster import (
     DISK_STEPS,
     EDITED,
@@ -135,13 +135,14 @@ class AmfProgram(Caller):
         programs, component, now = self._programs, self._component, self.recorder.now
         software = programs.software
         crashes = software.has_fault(f"crash {what}", component)
+        locks = software.has_fault(LOCKS, component)
         if self._hangs or software.has_fault(f"hang {what}", component) or (crashes and not self.component):
             self._hangs = True
             self.record_event("hangs", component)
         elif crashes:
             software.end(component, KILLED)
-        elif self._calls_first.is_blocked or software.has_fault(BLOCKS, component):
-            self._calls_first.write_then(lambda: None if self._hangs or self._dead else then())
+        elif locks or self._calls_first.is_blocked or software.has_fault(BLOCKS, component):
+            self._calls_first.call_then(lambda: None if self._hangs or self._dead else then(), locks=locks)
         elif now >= self._busy and not software.has_fault(f"slow {what}", component):
             then()
         else:

@@ -59,7 +59,7 @@ class ServiceSnapshot(NamedTuple):
 
 def is_awaiting(engine: Ckpt) -> bool:
     """Return True if calls wait for a checkpoint of which no member has a complete copy."""
-    return bool(engine._missing._wanted)
+    return bool(engine._missing._absences) and engine.waited_until == engine.context.now
 
 
 def hold(engine: Ckpt, pids: Mapping[int, int]) -> ServiceSnapshot:

@@ -59,6 +59,11 @@ class WorkRequests:
         """The operations that succeeded as the ring broke. They are answered in the next ring with quorum."""
         self._reported_quorum = False
 
+    @property
+    def has_unanswered(self) -> bool:
+        """True if a local client waits for the result of an operation. A wait for jobs does not count."""
+        return bool(self._pending) or self.workers.has_unsettled
+
     def handlers(self) -> Mapping[int, Request]:
         def handle(method: Callable[[int, bytes], None]) -> Callable[[Client, bytes], None]:
             return with_client_state(self._context, int, method)
@@ -104,9 +109,12 @@ class WorkRequests:
 
     def _check_available(self, *, durable: bool) -> CsError:
         persistence = self._calls.persistence
-        if durable and persistence is not None and not persistence.may_change():
+        lacks_durable_state = durable and persistence is not None and not persistence.may_change()
+        if lacks_durable_state or not self._replica.is_available:
+            if lacks_durable_state or not self._replica.has_quorum:
+                self._calls.waits.note_refusal()
             return CsError.TRY_AGAIN
-        return CsError.OK if self._replica.is_available and not self._outbox.full else CsError.TRY_AGAIN
+        return CsError.TRY_AGAIN if self._outbox.full else CsError.OK
 
     def _begin(self, client: int, call: int, *, serials: int) -> int:
         """Reserve consecutive serial numbers for a call's operation, and return the first."""

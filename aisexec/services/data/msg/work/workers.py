@@ -117,6 +117,11 @@ class Workers:
         self.delivered = 0
         """Counts the jobs that local workers have been given."""
 
+    @property
+    def has_unsettled(self) -> bool:
+        """True if a local Settle has not been applied yet."""
+        return bool(self._unsettled)
+
     # Requests of clients.
 
     def add(self, session: Session) -> None:
