@@ -2,12 +2,12 @@
 
 import select
 from contextlib import ExitStack, closing
-from itertools import count
 
 import pytest
 
 from aisexec_ipc import kv
 from tests.gateway.clients import GrpcClient, JsonClient, encode
+from tests.gateway.locks import Lock, revision
 from tests.gateway.random_calls import b64
 from tests.gateway.servers import TIMEOUT, etcd, need_program
 from tests.harness.shared.gateway.etcdctl import Etcdctl
@@ -15,7 +15,6 @@ from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
 
-NUMBERS = count(0xA0)
 UNKNOWN = 2
 KEY = {"key": b64(b"any")}
 
@@ -27,51 +26,6 @@ def server(request, tmp_path_factory):
     else:
         with etcd(tmp_path_factory.mktemp("etcd")) as served:
             yield served
-
-
-class Lock:
-    """A lock with a new name."""
-
-    def __init__(self, url, kind, cleanup):
-        self.name = b"lock%d" % next(NUMBERS)
-        self.connect = lambda: cleanup.enter_context(closing(kind(url)))
-        self.call = self.connect().call
-
-    def lease(self, ttl=600):
-        """Each lease has a lower id than the previous one, so that the order of the keys is the wrong one."""
-        return int(self.call("lease/grant", {"TTL": ttl, "ID": 0xFFFFF - next(NUMBERS)})["ID"])
-
-    def key(self, lease):
-        return b64(b"%b/%x" % (self.name, lease))
-
-    def request(self, lease):
-        return {"name": b64(self.name), "lease": lease}
-
-    def queue(self):
-        keys = {"key": b64(self.name + b"/"), "range_end": b64(self.name + b"0")}
-        found = self.call("kv/range", {**keys, "sort_target": "CREATE", "sort_order": "ASCEND"})
-        return [one["key"] for one in found.get("kvs", [])]
-
-    def wait_for_queue(self, *leases):
-        wait_until(lambda: self.queue() == list(map(self.key, leases)), TIMEOUT, self.queue)
-
-    def take(self, ttl=600):
-        lease = self.lease(ttl)
-        assert self.call("lock/lock", self.request(lease))["key"] == self.key(lease)
-        return lease
-
-    def join(self, lease, client=None):
-        """Queue a waiter, and return the function that waits for its answer."""
-        answer = (client or self.connect()).begin("lock/lock", self.request(lease))
-        wait_until(lambda: self.key(lease) in self.queue(), TIMEOUT, "the waiter's key")
-        return answer
-
-    def release(self, lease):
-        return revision(self.call("lock/unlock", {"key": self.key(lease)}))
-
-
-def revision(answer):
-    return int(answer["header"]["revision"])
 
 
 @pytest.fixture(params=[JsonClient, GrpcClient])
@@ -199,6 +153,20 @@ def test_two_waiters_with_one_lease_both_get_the_lock(lock):
     answers = [lock.join(shared), lock.join(shared)]
     lock.release(holder)
     assert [answer()["key"] for answer in answers] == [lock.key(shared)] * 2
+
+
+def test_waiter_whose_key_was_created_again_waits_at_its_new_place(url):
+    with ExitStack() as cleanup:
+        lock = Lock(url, GrpcClient, cleanup)
+        holder, moved, other = lock.take(), lock.lease(), lock.lease()
+        moved_answer, other_answer = lock.join(moved), lock.join(other)
+        lock.release(moved)
+        lock.call("kv/put", {"key": lock.key(moved), "lease": moved})
+        lock.release(holder)
+        assert other_answer()["key"] == lock.key(other)
+        lock.wait_for_queue(other, moved)
+        released = lock.release(other)
+        assert revision(moved_answer()) >= released
 
 
 def test_health_check(server):

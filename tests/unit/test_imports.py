@@ -19,7 +19,7 @@ PACKAGES = ("aisexec", "aisexec_guard", "aisexec_ipc", "libais", "aisexec_tools"
 BORDER = {
     f"aisexec_ipc.{name}"
     for name in (
-        "_event_batch", "errors", "history", "kv", "kv_codec", "layout", "layouts", "limits",
+        "_event_batch", "errors", "history", "kv", "kv_codec", "kv_filters", "layout", "layouts", "limits",
         "state_keys", "status", "votes",
     )
 }
@@ -101,7 +101,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     # The gateway passes many calls at once to the daemon, without the client library's layers.
     "aisexec_tools.gateway": {
         "aisexec.config", "aisexec.version", "aisexec_ipc.client", "aisexec_ipc.kv", "aisexec_ipc.kv_codec",
-        "aisexec_ipc.limits", "aisexec_ipc.ring_sizes", "aisexec_ipc.waiting",
+        "aisexec_ipc.kv_filters", "aisexec_ipc.limits", "aisexec_ipc.ring_sizes", "aisexec_ipc.waiting",
     },
     # Before that, it reads its settings from cmap.
     "aisexec_tools.gateway.command": {"aisexec.config", "aisexec.version", "aisexec_tools.gateway", "libais"},

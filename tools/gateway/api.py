@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from aisexec_ipc import kv
 from aisexec_tools.gateway import operations
 from aisexec_tools.gateway.calls import Call, Client, Exchange
+from aisexec_tools.gateway.channel import Request
 from aisexec_tools.gateway.errors import NO_AUTHENTICATION, OF_LOCK, CallError
 from aisexec_tools.gateway.locking import LockCall
 from aisexec_tools.gateway.long_answers import rows
@@ -37,7 +38,7 @@ def _no_fields(request: Any, result: Any) -> Fields:
 
 
 def _exchange(
-    ask: Callable[[Any], kv.Request], respond: Callable[[Any, Any], Fields] = _no_fields
+    ask: Callable[[Any], Request], respond: Callable[[Any, Any], Fields] = _no_fields
 ) -> partial[Exchange]:
     return partial(Exchange, ask, lambda request, answer, client: respond(request, answer.result))
 

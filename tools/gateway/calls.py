@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, Protocol
 
 from aisexec_ipc import kv
+from aisexec_tools.gateway.channel import Request
 from aisexec_tools.gateway.errors import OF_STORE, TOO_MANY_REQUESTS, CallError, Status
 from aisexec_tools.gateway.limits import STREAM_REQUESTS_MAX
 from aisexec_tools.gateway.messages import Fields
@@ -50,7 +51,7 @@ class Exchange:
 
     def __init__(
         self,
-        ask: Callable[[Any], kv.Request],
+        ask: Callable[[Any], Request],
         respond: Callable[[Any, Any, Client], Fields],
         store: Store,
         client: Client,

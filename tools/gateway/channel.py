@@ -16,6 +16,7 @@ from aisexec_ipc import kv
 from aisexec_ipc.client import Connection, IpcError
 from aisexec_ipc.kv import Answer, Error, Failure
 from aisexec_ipc.kv_codec import Assembler, pack_call, split_call
+from aisexec_ipc.kv_filters import Filtered
 from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_tools.gateway.errors import OF_STORE, TOO_MANY_REQUESTS, CallError
 from aisexec_tools.gateway.limits import LONG_BYTES
@@ -31,6 +32,7 @@ PROBE_INTERVAL: Final = 2.0
 BYTES_PER_TURN: Final = 256 * 1024
 """After reading this much from the daemon, the gateway lets its clients' connections send."""
 
+Request: TypeAlias = "kv.Request | Filtered"
 Callback: TypeAlias = Callable[[Answer], None]
 """It runs in the greenlet that reads all answers, so it must not block."""
 
@@ -63,7 +65,7 @@ class Channel:
         """The work of one greenlet each. It ends with IpcError when the connection has failed."""
         return self._send, self._read, self._probe
 
-    def call(self, request: kv.Request, callback: Callback, *, is_local: bool = False) -> int:
+    def call(self, request: Request, callback: Callback, *, is_local: bool = False) -> int:
         """Start a call and return its number, without blocking. Raises CallError."""
         if not self.is_connected:
             raise CallError(OF_STORE[Error.NO_QUORUM])
@@ -79,7 +81,7 @@ class Channel:
             return
         self._enqueue(kv.Cancel(watch), _ignore)
 
-    def _enqueue(self, request: kv.Request, callback: Callback, *, is_local: bool = False) -> int:
+    def _enqueue(self, request: Request, callback: Callback, *, is_local: bool = False) -> int:
         number = self._last_number = self._last_number + 1
         try:
             message = pack_call(number, request, is_local=is_local)

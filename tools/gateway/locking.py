@@ -9,7 +9,6 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from operator import attrgetter
 from typing import Any, Final
 
 import gevent
@@ -17,8 +16,9 @@ from gevent.queue import Empty, Queue
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Entry, Error, Failure
+from aisexec_ipc.kv_filters import CREATED, Filter, Filtered, select
 from aisexec_tools.gateway.calls import Client
-from aisexec_tools.gateway.channel import SILENCE_MAX
+from aisexec_tools.gateway.channel import SILENCE_MAX, Request
 from aisexec_tools.gateway.errors import OF_LOCK, SESSION_EXPIRED, CallError
 from aisexec_tools.gateway.log import log_rarely
 from aisexec_tools.gateway.operations import header_fields
@@ -27,6 +27,7 @@ from aisexec_tools.gateway.store import Store
 DEFAULT_TTL: Final = 60
 """The seconds of the lease for a caller that names none. As in etcd, nothing renews it."""
 LEAVE_PAUSE: Final = 0.5
+_OLDEST: Final = Filter(CREATED, limit=1)
 
 
 class LockCall:
@@ -36,6 +37,8 @@ class LockCall:
         self._store, self._client = store, client
         self._prefix = self._key = b""
         self._lease = 0
+        self._created_at = 0
+        """The revision that has created the key, which is its place in the queue."""
         self._queued_at = 0
         """The revision of this call's put, for as long as the call must remove the key if it ends."""
         self._watch: int | None = None
@@ -62,7 +65,7 @@ class LockCall:
             gevent.spawn(_leave, self._store, self._key, self._queued_at)
             self._queued_at = 0
 
-    def _ask(self, request: kv.Request, then: Callable[[Answer], None]) -> None:
+    def _ask(self, request: Request, then: Callable[[Answer], None]) -> None:
         self._store.call(request, partial(self._on_answer, then), is_local=self._client.is_local)
 
     def _on_answer(self, then: Callable[[Answer], None], answer: Answer) -> None:
@@ -94,30 +97,33 @@ class LockCall:
         self._key = key = b"%b%x" % (self._prefix, lease)
         is_new = kv.Compare(key, kv.Target.CREATE)
         create, touch = kv.Put(key, b"", lease), kv.Put(key, b"", lease, keeps_value=True)
-        self._ask(kv.Txn((is_new,), (create, self._queue()), (touch, self._queue())), self._on_joined)
+        txn = kv.Txn((is_new,), (create, *self._reads()), (touch, *self._reads()))
+        self._ask(Filtered(txn, {1: _OLDEST, 3: _OLDEST}), self._on_joined)
 
-    def _queue(self) -> kv.Range:
-        return kv.Range(self._prefix, kv.prefix_end(self._prefix), keys_only=True)
+    def _reads(self) -> tuple[kv.Range, kv.Range]:
+        """Return the reads of this call's key and of the queue. The second needs a filter.
+
+        It is not `keys_only`, for which the daemon would copy every entry before it filters them.
+        """
+        return kv.Range(self._key), kv.Range(self._prefix, kv.prefix_end(self._prefix))
 
     def _on_joined(self, answer: Answer) -> None:
         assert isinstance(answer.result, kv.Branch)
-        put, queue = answer.result.results
-        _, before = self._place(queue)
+        put, own, queue = answer.result.results
+        self._created_at = own.entries[0].create_revision
+        oldest = _first(queue, _OLDEST)
+        assert oldest is not None
+        must_wait = oldest.create_revision < self._created_at
         # A client that held the lock before this call keeps it, however the call ends.
-        if answer.result.succeeded or before is not None:
+        if answer.result.succeeded or must_wait:
             self._queued_at = put.revision
         if self._is_closed:
             self.close()
+        elif must_wait:
+            self._repeats_until = time.monotonic() + kv.WATCH_TIMEOUT
+            self._look()
         else:
-            self._wait_for(before, answer.header)
-
-    def _place(self, queue: kv.Found) -> tuple[Entry, Entry | None]:
-        """Return this call's entry and the one before it. Raises CallError if its key has gone."""
-        own = next((one for one in queue.entries if one.key == self._key), None)
-        if own is None:
-            raise CallError(SESSION_EXPIRED)
-        older = (one for one in queue.entries if one.create_revision < own.create_revision)
-        return own, max(older, key=attrgetter("create_revision"), default=None)
+            self._wait_for(None, answer.header)
 
     def _wait_for(self, before: Entry | None, header: kv.Header) -> None:
         if before is None:
@@ -136,14 +142,21 @@ class LockCall:
 
     def _look(self) -> None:
         self._stop_watching()
-        self._ask(self._queue(), self._on_queue)
+        previous = Filter(CREATED, is_descending=True, limit=1, max_created=self._created_at - 1)
+        self._ask(Filtered(kv.Txn((), self._reads()), {1: previous}), partial(self._on_queue, previous))
 
-    def _on_queue(self, answer: Answer) -> None:
-        assert isinstance(answer.result, kv.Found)
+    def _on_queue(self, previous: Filter, answer: Answer) -> None:
+        assert isinstance(answer.result, kv.Branch)
         if self._is_closed:
             return
-        own, before = self._place(answer.result)
-        if before is None and own.mod_revision != self._queued_at:
+        found, queue = answer.result.results
+        if not found.entries:
+            raise CallError(SESSION_EXPIRED)
+        own, before = found.entries[0], _first(queue, previous)
+        if own.create_revision != self._created_at:  # the key was deleted, and is now further back
+            self._created_at = own.create_revision
+            self._look()
+        elif before is None and own.mod_revision != self._queued_at:
             self._join(self._lease)  # another call has written the key since, and may still delete it
         else:
             self._wait_for(before, answer.header)
@@ -152,6 +165,10 @@ class LockCall:
         if self._watch is not None:
             self._store.watches.cancel(self._watch)
             self._watch = None
+
+
+def _first(queue: kv.Found, wanted: Filter) -> Entry | None:
+    return next((queue.entries[place] for place in select(queue.entries, wanted)), None)
 
 
 def _leave(store: Store, key: bytes, revision: int) -> None:

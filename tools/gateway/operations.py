@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from operator import attrgetter
 from typing import Any, Final
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Entry, Error, Header
+from aisexec_ipc.kv_filters import CREATED, KEY, MODIFIED, VALUE, VERSION, Filter, Filtered, select
 from aisexec_tools.gateway.errors import INVALID_SORT, OF_STORE, CallError, invalid
 from aisexec_tools.gateway.long_answers import pick, rows
 from aisexec_tools.gateway.messages import ENUMS, ONEOF, Fields
 
 _DESCEND: Final = ENUMS["SortOrder"].index("DESCEND")
 _BY_VALUE: Final = ENUMS["SortTarget"].index("VALUE")
-_SORT_KEYS: Final = tuple(map(attrgetter, ("key", "version", "create_revision", "mod_revision", "value")))
+_ORDERS: Final = KEY, VERSION, CREATED, MODIFIED, VALUE
+"""The field of an entry for each SortTarget."""
 _OPERANDS: Final = ("version", "create_revision", "mod_revision", "value", "lease")
 """The operand's field for each kv.Target."""
 _LIMIT_MAX: Final = kv.KEYS_MAX + kv.RESERVED_KEYS
@@ -41,47 +42,45 @@ def _key_fields(entry: Entry) -> Fields:
     return fields
 
 
-def _has_filter(request: Any) -> bool:
-    return bool(
-        request.min_mod_revision
-        or request.max_mod_revision
-        or request.min_create_revision
-        or request.max_create_revision
-    )
+def _bounds(request: Any) -> tuple[int, int, int, int]:
+    created = request.min_create_revision, request.max_create_revision
+    return *created, request.min_mod_revision, request.max_mod_revision
 
 
-def range_request(request: Any) -> kv.Range:
-    """Ask for all that is needed to filter and sort. One key beyond the limit tells if there are more."""
+def _limit(request: Any) -> int:
+    """Return the keys to ask for. One key beyond the client's limit tells if there are more."""
+    return 0 if request.limit <= 0 else int(min(request.limit, _LIMIT_MAX)) + 1
+
+
+def _filter(request: Any) -> Filter:
+    is_descending = request.sort_order == _DESCEND
+    return Filter(_ORDERS[request.sort_target], is_descending, _limit(request), *_bounds(request))
+
+
+def _range(request: Any) -> tuple[kv.Range, Filter | None]:
+    """Return the read of all that is needed to filter and sort, and the filter if that is the whole range."""
     order, target = request.sort_order, request.sort_target
     if not (0 <= order <= _DESCEND and 0 <= target <= _BY_VALUE):
         raise CallError(INVALID_SORT)
     # With a target but no order, etcd too sorts only the keys within the limit.
-    needs_all = order == _DESCEND or (order and target) or _has_filter(request)
-    limit = 0 if needs_all or request.limit <= 0 else min(request.limit, _LIMIT_MAX) + 1
+    needs_all = order == _DESCEND or (order and target) or any(_bounds(request))
+    limit, wanted = (0, _filter(request)) if needs_all else (_limit(request), None)
     keys_only = request.keys_only and target != _BY_VALUE
-    return kv.Range(request.key, request.range_end, limit, request.revision, keys_only, request.count_only)
+    read = kv.Range(request.key, request.range_end, limit, request.revision, keys_only, request.count_only)
+    return read, wanted
 
 
-def _is_within(revision: int, lowest: int, highest: int) -> bool:
-    return revision >= lowest and (not highest or revision <= highest)
+def range_request(request: Any) -> kv.Range | Filtered:
+    """Translate a RangeRequest."""
+    read, wanted = _range(request)
+    return read if wanted is None else Filtered(read, {0: wanted})
 
 
 def range_response(request: Any, found: kv.Found) -> Fields:
     """Filter, sort and cut what the store has found."""
     entries: Sequence[Entry] = found.entries
-    if _has_filter(request):
-        modified = request.min_mod_revision, request.max_mod_revision
-        created = request.min_create_revision, request.max_create_revision
-        places = [
-            place
-            for place, one in enumerate(entries)
-            if _is_within(one.mod_revision, *modified) and _is_within(one.create_revision, *created)
-        ]
-        entries = pick(entries, places)
-    if request.sort_target or request.sort_order == _DESCEND:
-        keys = list(map(_SORT_KEYS[request.sort_target], entries))
-        places = sorted(range(len(keys)), key=keys.__getitem__, reverse=request.sort_order == _DESCEND)
-        entries = pick(entries, places)
+    if request.sort_target or request.sort_order == _DESCEND or any(_bounds(request)):
+        entries = pick(entries, select(entries, _filter(request)))
     has_more = 0 < request.limit < len(entries)
     convert = _key_fields if request.keys_only else entry_fields
     kvs = rows(convert, entries[: request.limit] if has_more else entries)
@@ -124,7 +123,8 @@ class _TxnReader:
     """Translates one transaction, and stops early if it has too many levels or items."""
 
     def __init__(self) -> None:
-        self._items = 0
+        self._items = self._ranges = 0
+        self.filters: dict[int, Filter] = {}
 
     def txn(self, request: Any, depth: int) -> kv.Txn:
         self._items += len(request.compare) + len(request.success) + len(request.failure)
@@ -139,7 +139,11 @@ class _TxnReader:
     def _operation(self, operation: Any, depth: int) -> kv.Operation:
         match operation.WhichOneof(ONEOF):
             case "request_range":
-                return range_request(operation.request_range)
+                read, wanted = _range(operation.request_range)
+                if wanted is not None:
+                    self.filters[self._ranges] = wanted
+                self._ranges += 1
+                return read
             case "request_put":
                 return put_request(operation.request_put)
             case "request_delete_range":
@@ -149,9 +153,11 @@ class _TxnReader:
         raise CallError(OF_STORE[Error.KEY_NOT_FOUND])  # etcd's answer to an empty operation
 
 
-def txn_request(request: Any) -> kv.Txn:
+def txn_request(request: Any) -> kv.Txn | Filtered:
     """Translate a TxnRequest."""
-    return _TxnReader().txn(request, 0)
+    reader = _TxnReader()
+    txn = reader.txn(request, 0)
+    return Filtered(txn, reader.filters) if reader.filters else txn
 
 
 def txn_response(request: Any, branch: kv.Branch) -> Fields:

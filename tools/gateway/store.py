@@ -19,7 +19,7 @@ from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
 from aisexec_ipc.waiting import GeventWaiter
 from aisexec_tools.gateway.catching_up import CatchingUp
-from aisexec_tools.gateway.channel import Callback, Channel
+from aisexec_tools.gateway.channel import Callback, Channel, Request
 from aisexec_tools.gateway.log import log
 
 RECONNECT_INTERVAL: Final = 0.1
@@ -44,7 +44,7 @@ class Store:
         self._changing = Counter[int]()
         """The unanswered calls that grant or revoke each lease. A renewal must not overtake them."""
 
-    def call(self, request: kv.Request, callback: Callback, *, is_local: bool = False) -> None:
+    def call(self, request: Request, callback: Callback, *, is_local: bool = False) -> None:
         """Start a call other than a watch, without blocking. Raises CallError."""
         if type(request) is kv.Renew and request.lease not in self._changing:
             self._renewals.call(request, callback, is_local=is_local)

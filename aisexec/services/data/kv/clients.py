@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import Final
+from typing import Final, cast
 
 from aisexec.services.base.client_waits import ClientWaits
 from aisexec.services.base.service import Client, Context
@@ -17,7 +17,9 @@ from aisexec.services.data.kv.replica import Outcome
 from aisexec.services.data.kv.store import Store
 from aisexec.services.data.kv.watches import Caller, Watches
 from aisexec_ipc import kv
-from aisexec_ipc.kv import Answer, Error, Failure, Header, Result
+from aisexec_ipc.kv import Answer, Branch, Error, Failure, Found, Header, Result
+from aisexec_ipc.kv_codec import pack_request
+from aisexec_ipc.kv_filters import Filtered, apply_filters, unpack_filters
 
 UNCOMMITTED_BYTES_MAX: Final = 16 * 1024 * 1024
 """While calls of this size wait for the disks, no node sends another."""
@@ -26,6 +28,9 @@ EVENT_OVERHEAD: Final = 256
 """These count for each call and each changed key, and so limit the work of one commit after a slow disk."""
 HELD_KEYS_MAX: Final = 1_000_000
 """The keys in the answers that wait for a commit or for their encoding."""
+FILTERED_KEYS_MAX: Final = 20_000
+"""The client filters a longer answer alone, because that takes one step. Each waiter of a lock has a watch,
+so the queues of a node's clients are shorter."""
 
 _Uncommitted = tuple[int, Header, Outcome, Call | None, int, int, int]
 """The arguments of `hold`, and what the call counts towards UNCOMMITTED_BYTES_MAX and HELD_KEYS_MAX."""
@@ -121,6 +126,9 @@ class Clients:
         else:
             weight += CALL_OVERHEAD
             keys = 0 if call is None else keys_in(result)
+            if call is not None and 1 < keys <= FILTERED_KEYS_MAX and isinstance(result, Found | Branch):
+                result = _filtered(call, result)
+                outcome, keys = outcome._replace(result=result), keys_in(result)
         if call is not None:
             call.is_applied = True
         self._uncommitted.append((position, header, outcome, call, size, weight, keys))
@@ -211,3 +219,10 @@ class Clients:
     def end_watches(self, error: Error) -> None:
         """End all watches. Their clients can begin new ones behind the last revision that they have seen."""
         self.watches.end_all(Failure(error), self._header)
+
+
+def _filtered(call: Call, result: Found | Branch) -> Found | Branch:
+    """Apply the filters, if any, that follow a call's request."""
+    operation = cast("kv.Operation", call.request)
+    filters = unpack_filters(call.body[len(pack_request(operation)) :])
+    return apply_filters(Filtered(operation, filters), result) if filters else result
