@@ -10,36 +10,37 @@ from tests.harness.spin import NEEDS_SPIN, assert_holds, clauses_of, verify
 LEDGER = Path(__file__).parent / "ledger.pml"
 VIEWS = LEDGER.with_name("views.pml")
 CATCHUP = LEDGER.with_name("catchup.pml")
+LOCKS = LEDGER.with_name("locks.pml")
 PAIR = LEDGER.with_name("pair.pml")
 
 pytestmark = [pytest.mark.tier("ci"), NEEDS_SPIN, pytest.mark.timeout(600)]
 
 SMALL = [
-    "A=THREE EARLY=1",
-    "N=2 A=QNETD EARLY=1",
-    "N=2 A=QNETD B=QNETD_SLOW",
-    "N=2 A=QNETD B=QNETD_MAINT",
-    "N=2 A=PAIR_TIE_0 B=PAIR_TIE_1",
-    "N=2 A=PAIR_TIE_0 B=PAIR EARLY=1",
-    "N=2 A=PAIR_TIE_0 B=ONE",
-    "N=2 A=PAIR_TIE_0 B=PAIR_MAINT",
-    "N=2 A=PAIR_TIE_0 B=PAIR_FENCED",
-    "A=THREE_FENCED EARLY=1",
+    "A=THREE EARLY=1 FREE=1",
+    "N=2 A=QNETD EARLY=1 FREE=1",
+    "N=2 A=QNETD B=QNETD_SLOW FREE=1",
+    "N=2 A=QNETD B=QNETD_MAINT FREE=1",
+    "N=2 A=PAIR_TIE_0 B=PAIR_TIE_1 FREE=1",
+    "N=2 A=PAIR_TIE_0 B=PAIR EARLY=1 FREE=1",
+    "N=2 A=PAIR_TIE_0 B=ONE FREE=1",
+    "N=2 A=PAIR_TIE_0 B=PAIR_MAINT FREE=1",
+    "N=2 A=PAIR_TIE_0 B=PAIR_FENCED FREE=1",
+    "A=THREE_FENCED EARLY=1 FREE=1",
 ]
 
 LARGE = [
-    "N=2 A=QNETD B=QNETD_SLOW EARLY=1",
-    "N=2 A=QNETD B=QNETD_MAINT EARLY=1",
-    "N=2 A=PAIR_TIE_0 B=PAIR_TIE_1 EARLY=1",
-    "A=THREE_PROOF EARLY=1",
-    "A=THREE_QNETD EARLY=1",
-    "N=2 A=PAIR B=QNETD",
-    "A=THREE B=THREE_SLOW INSTANT=1",
-    "A=THREE B=THREE_MAINT INSTANT=1",
-    "A=THREE B=THREE_FENCED INSTANT=1",
-    "A=THREE B=THREE_HEAVY INSTANT=1",
-    "A=PAIR B=THREE INSTANT=1",
-    "N=4 A=FOUR_TIE INSTANT=1",
+    "N=2 A=QNETD B=QNETD_SLOW EARLY=1 FREE=1",
+    "N=2 A=QNETD B=QNETD_MAINT EARLY=1 FREE=1",
+    "N=2 A=PAIR_TIE_0 B=PAIR_TIE_1 EARLY=1 FREE=1",
+    "A=THREE_PROOF EARLY=1 FREE=1",
+    "A=THREE_QNETD EARLY=1 FREE=1",
+    "N=2 A=PAIR B=QNETD FREE=1",
+    "A=THREE B=THREE_SLOW FREE=1 INSTANT=1",
+    "A=THREE B=THREE_MAINT FREE=1 INSTANT=1",
+    "A=THREE B=THREE_FENCED FREE=1 INSTANT=1",
+    "A=THREE B=THREE_HEAVY FREE=1 INSTANT=1",
+    "A=PAIR B=THREE FREE=1 INSTANT=1",
+    "N=4 A=FOUR_TIE FREE=1 INSTANT=1",
 ]
 
 # INSTANT only takes behaviour away, so a counterexample that is found with it is one without it, too.
@@ -66,6 +67,9 @@ COUNTEREXAMPLES = {
     "LEASE_ASKED": "N=2 A=QNETD EARLY=1 INSTANT=1",
     "RELEASE_RENEWED": "N=2 A=QNETD EARLY=1 INSTANT=1",
     "RELEASE_OPEN": "N=2 A=QNETD EARLY=1 INSTANT=1",
+    "REPORT_SOLE": "N=2 A=PAIR_TIE_0 B=PAIR EARLY=1 FREE=1 INSTANT=1",
+    "REPORT_OPEN": "N=2 A=QNETD EARLY=1 FREE=1 INSTANT=1",
+    "REPORT_LINEAGE": "N=2 A=QNETD EARLY=1 FREE=1 INSTANT=1",
 }
 
 DURABLE = {VIEWS: "RINGS=2 CHANGES=3", CATCHUP: "RINGS=4", PAIR: "RINGS=2"}
@@ -100,6 +104,20 @@ def test_model_takes_over_from_a_holder_by_time(tmp_path):
     """A model that never took over would have one holder, too."""
     report = verify(LEDGER, "N=2 A=QNETD INSTANT=1 WITHOUT=TAKEOVER", tmp_path)
     assert re.search(r"assertion violated.*wait\[k\]==1", report)
+
+
+def test_whatever_a_lost_node_uses_is_in_doubt(tmp_path):
+    assert_holds(verify(LOCKS, "MESSAGES=5", tmp_path, is_large=True))
+
+
+@pytest.mark.parametrize("clause", [clause for clause in clauses_of(LOCKS) if clause != "UNSENT"])
+def test_removing_a_clause_frees_a_lock_that_a_lost_node_uses(clause, tmp_path):
+    assert re.search(r"assertion violated\W+uses", verify(LOCKS, f"WITHOUT={clause}", tmp_path))
+
+
+def test_model_frees_a_lock_whose_release_was_not_sent(tmp_path):
+    """A model that doubted every request would pass, too."""
+    assert re.search(r"assertion violated.*8!=8", verify(LOCKS, "WITHOUT=UNSENT", tmp_path))
 
 
 @pytest.mark.parametrize("model", DURABLE, ids=lambda model: model.stem)
