@@ -10,7 +10,7 @@ from aisexec_tools.sim.checkers.registry import Checker
 from aisexec_tools.sim.plans.faults import make_plan
 from aisexec_tools.sim.plans.mutations import MUTATIONS
 from aisexec_tools.sim.plans.plan import Plan, parse
-from tests.sim import catch_up_plans, fetch_plans
+from tests.sim import catch_up_plans, doubt_plans, fetch_plans
 
 SEEDS = 60
 """A mutation without a small plan must be detected within this many seeds."""
@@ -723,6 +723,7 @@ SHOWS: dict[str, Plan] = {
     "kv-reader-forgotten": parse(KV_SLOW_READER),
     "kv-reader-cut-off": parse(KV_SLOW_READER),
     "lck": parse(LCK_CUT_OFF),
+    **{fault: doubt_plans.plan(fault, cut) for fault, cut in doubt_plans.CRITICAL.items()},
     "lck-never-in-doubt": parse(LCK_FORGOTTEN),
     "lck-kept-for-ever": parse(LCK_AGAIN),
     "lck-forgets-who-waits": parse(LCK_WAITING),

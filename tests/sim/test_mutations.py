@@ -55,7 +55,8 @@ def first_detection(name: str, checkers: Sequence[Checker], expected: Collection
 def tier_of(name: str) -> str:
     """Return `ci` for one fault of each property and for the ledger's faults, or else `all`."""
     is_sample = small_plan(name) and name in FIRST.values()
-    return "ci" if is_sample or name in ledger_faults.MUTATIONS or name in MASKS else "all"
+    is_of_ledger = name in ledger_faults.MUTATIONS or name in MASKS or name.startswith("lck-doubt-")
+    return "ci" if is_sample or is_of_ledger else "all"
 
 
 @pytest.mark.parametrize("name", [variant(name, tier=tier_of(name)) for name in MUTATIONS])
@@ -122,6 +123,14 @@ def test_each_clause_of_the_ledger_model_has_a_planted_fault_and_a_plan() -> Non
     for name in CLAUSE_FAULTS:
         assert set(MUTATIONS[name].caught_by) <= set(ledger_faults.TWO_HOLDERS), name
         assert small_plan(name) is not None, name
+
+
+def test_each_clause_of_the_lock_model_has_a_planted_fault_and_a_plan() -> None:
+    clauses = set(re.findall(r"RULE\(DOUBT_([A-Z]+)\)", (ROOT / "tests/model/locks.pml").read_text()))
+    older = {"SAFE": "lck-never-safe", "RELOCK": "lck-kept-for-ever"}
+    for name in (older.get(clause, f"lck-doubt-{clause.lower()}") for clause in clauses):
+        assert MUTATIONS[name].caught_by == ("lock exclusion",), name
+        assert small_plan(name) is not SHOWS["lck"], name
 
 
 @pytest.mark.parametrize("name", sorted({*ledger_faults.MUTATIONS, *MASKS}))

@@ -33,7 +33,7 @@ def _problems() -> tuple[Problem, ...]:
 @click.command()
 @output.json_option
 def list_() -> None:
-    """List the holders and waiters of all locks, and say so if free locks wait for an absent node."""
+    """List the holders and waiters of all locks, and say so if locks wait for an absent node."""
     problems = _problems()
     with _connect() as locks:
         if not output.wants_json():

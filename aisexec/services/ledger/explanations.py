@@ -88,7 +88,7 @@ class Explanations:
             context.log(LOG_NOTICE, f"Absent nodes may hold locks or services: waiting for {waits}")
 
     def _lasts(self, decision: Decision) -> bool:
-        """Return True if no free lock can be granted until an absent node rejoins or is confirmed off.
+        """Return True if locks wait until an absent node rejoins or is confirmed off.
 
         That is so if the node's locks need proof, but the node is in maintenance or has no fence device.
         """

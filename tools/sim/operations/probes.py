@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from itertools import count
-from typing import Any, Final
+from typing import Any, Final, cast
 
+from aisexec.services.data.lck.engine import Lck
 from aisexec_ipc import kv
 from aisexec_ipc.layouts.lck import LckStatus
 from aisexec_tools.sim.cluster.history import Answered, Notified, Record
@@ -43,7 +44,7 @@ class Probes:
         if stopped := [one for one in self.services if self.host_of(one) is None]:
             return f"the service {stopped[0]} does not run"
         if not self.is_lock_granted(node):
-            return "a free lock is not granted"
+            return "some locks are not granted"
         if not self.is_write_accepted(node):
             return "the store accepts no write"
         return ""
@@ -58,12 +59,15 @@ class Probes:
         return frozenset(entry.key for entry in found.entries) if found is not None else frozenset()
 
     def is_lock_granted(self, node: ConfiguredNode) -> bool:
+        """Return True if a client gets a free lock, and would also get one that an absent node had held."""
+
         def begin(client: Any) -> None:
             client.want_open(f"probe-{client.pid}")
             client.want_lock("exclusive", str(self._answer_time))
 
         answers = (one for one in self._records(node, "lck", begin) if isinstance(one, Answered))
-        return [one.result[0] == LckStatus.GRANTED for one in answers if one.result] == [True]
+        is_granted = [one.result[0] == LckStatus.GRANTED for one in answers if one.result] == [True]
+        return is_granted and any(one is node and _grants_everything(one) for one in self._site.running)
 
     def _ask_store(self, node: ConfiguredNode, begin: Callable[[Any], None]) -> kv.Found | None:
         events = (one for one in self._records(node, "kv", begin) if isinstance(one, Notified))
@@ -84,3 +88,7 @@ class Probes:
             site.wait(ANSWER_TIME / 15)
         site.do(lambda: node.clients.exit(pid))
         return list(own())
+
+
+def _grants_everything(node: ConfiguredNode) -> bool:
+    return cast("Lck", node.executive.services[Lck.id]).table.grants_everything

@@ -8,12 +8,14 @@ from __future__ import annotations
 from collections.abc import Callable, Set
 
 from aisexec.services.base.newest_quorum import NewestQuorum
+from aisexec.services.data.lck.doubts import Doubts
 from aisexec.services.data.lck.engine import Lck
 from aisexec.services.ledger import changes, decision, terms
 from aisexec.services.ledger.charter import Charters, Use
 from aisexec.services.ledger.decision import Claim, Decision
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.facts import Facts, Wait
+from aisexec.totem.types import Configuration
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 
 MUTATIONS = Mutations("world")
@@ -108,6 +110,29 @@ def _release_device() -> Patches:
 @mutation("ledger-start-clear", "a settled term grants what no member holds", *TWO_HOLDERS)
 def _start_clear() -> Patches:
     return [(Decision, "claim", lambda self, use: Claim.EVERYTHING if use in self.settled else Claim.NOTHING)]
+
+
+@mutation("ledger-report-sole", "free locks are reported under a proof-only charter", *TWO_HOLDERS)
+def _report_sole() -> Patches:
+    return [(Doubts, "are_known", lambda self, decision: decision.lineage == self._lineage)]
+
+
+@mutation("ledger-report-lineage", "a node that has missed a term reports free locks", *TWO_HOLDERS)
+def _report_lineage() -> Patches:
+    return [(Doubts, "are_known", lambda self, decision: decision.is_sole and self._lineage is not None)]
+
+
+@mutation("ledger-report-open", "an early term counts as a clear one for free locks", *TWO_HOLDERS)
+def _report_open() -> Patches:
+    on_configuration = Lck.on_configuration
+
+    def with_early_term(self: Lck, change: Configuration) -> None:
+        facts = self._ledger.facts
+        if facts.ring.has_had_early_term and facts.memory.charters.nodes <= facts.ring.members:
+            self._doubts.on_clear(facts.lineage)
+        on_configuration(self, change)
+
+    return [(Lck, "on_configuration", with_early_term)]
 
 
 @mutation("ledger-start-settled", "any term passes on what its members hold", *TWO_HOLDERS)

@@ -10,6 +10,7 @@ docs/protocol/services.md, and the guarantees are in docs/programming/locks.md. 
     table               the replicated table, and the rules for granting
     merge               the table that results when partitions merge
     quarantine          grants held back while a former holder stops
+    doubts, reports     what an absent node may hold, and what may be granted without waiting for it
     relocks             the fast path for taking a lock that was just released
     leaving             handing locks over at a clean shutdown
     numbers             keeping fencing tokens monotonic across outages
@@ -34,23 +35,16 @@ from aisexec.services.base.slices import Job
 from aisexec.services.data.lck import codec
 from aisexec.services.data.lck._relocks import RelockRequests
 from aisexec.services.data.lck.codec import LCK_OP, Function, pack_entry, unpack_entries
+from aisexec.services.data.lck.doubts import Doubts
 from aisexec.services.data.lck.leaving import Leaving, Phase
-from aisexec.services.data.lck.limits import LCK_HOLDINGS_PER_MESSAGE, LCK_OPENS_MAX, read_limits
+from aisexec.services.data.lck.limits import LCK_OPENS_MAX, read_limits
 from aisexec.services.data.lck.merge import Merge
-from aisexec.services.data.lck.messages import (
-    SERVICE,
-    Close,
-    Entry,
-    ExpireNode,
-    Holdings,
-    Leave,
-    RenewLease,
-    SetClaim,
-)
+from aisexec.services.data.lck.messages import SERVICE, Close, Entry, ExpireNode, Leave, RenewLease, SetClaim
 from aisexec.services.data.lck.numbers import Numbers
 from aisexec.services.data.lck.outbox import Outbox
 from aisexec.services.data.lck.quarantine import Quarantine
 from aisexec.services.data.lck.relocks import Relocks
+from aisexec.services.data.lck.reports import Reports
 from aisexec.services.data.lck.requests import GrantPolicy, Requests
 from aisexec.services.data.lck.sessions import Session
 from aisexec.services.data.lck.table import Lock, Table
@@ -85,6 +79,8 @@ class Lck(Service):
         self._outbox = Outbox(context)
         limits = read_limits(context.map)
         self._quarantine = Quarantine(self.table)
+        self._doubts = Doubts(self.table)
+        self._reports = Reports(context, self.table, self._outbox, self._doubts)
         self._lease = Lease(
             context,
             lambda: ledger.decision.lease,
@@ -100,6 +96,7 @@ class Lck(Service):
             self._reconcile,
             lambda: self._lease.seconds if self._may_be_replaced else None,
             self._lease.start,
+            self._reports.before_request,
         )
         self._requests: Requests = Requests(context, self.table, self._outbox, limits, policy)
         self._relocks = Relocks(context, self.table, self._can_rely_on_grants)
@@ -108,8 +105,6 @@ class Lck(Service):
         self._expiring: set[int] = set()
         """The lost nodes for which this node has sent ExpireNode in this ring."""
         self._logged_lost: set[int] = set()
-        self._unreported: dict[bytes, bool] = {}
-        """What local clients held when this ring formed, until a report of it is needed (rule REPORT)."""
         self._leaving: Leaving | None = None
         self._synchronised = False
         """True from the end of synchronisation to the next configuration change.
@@ -241,6 +236,7 @@ class Lck(Service):
         if not self._synchronised:
             assert not self.table.is_granting
             self._unseen_grants += 1
+            self._doubts.on_late_request(nodeid, message.name)
         self._notify_clients()
 
     def _on_unlock(self, nodeid: int, data: bytes) -> None:
@@ -336,6 +332,7 @@ class Lck(Service):
         """On the coordinator, multicast the current claim, so that all members apply it at the same point."""
         context, decision = self.context, self._ledger.decision
         if not self._synchronised or decision.is_deciding:
+            self._reports.suspend()
             if Use.LOCKS in decision.renewable and self._has_lease:
                 self._lease.renew_early()
             else:
@@ -345,8 +342,7 @@ class Lck(Service):
         self._resume_lease()  # a lease that has expired is reported before it is renewed
         self._lease.valid = claim is not Claim.NOTHING and decision.may_hold
         held_back, self._outbox.closed = self._outbox.closed, False
-        if claim is Claim.OWN:
-            self._report_holdings()
+        self._reports.on_decision(decision, self._requests.wanted_resources())
         if self._is_coordinator:
             ahead = context.newest_quorum.epoch_offset(self._ring_seq) if context.quorate else 0
             self._outbox.send(SetClaim(context.wall_time, self._ring_seq, claim, ahead))
@@ -357,18 +353,11 @@ class Lck(Service):
             waits = ", and for ".join(self._ledger.explain.waiting_for(Use.LOCKS))
             context.log(LOG_WARNING, f"Not granting locks: waiting for {waits}")
 
-    def _report_holdings(self) -> None:
-        held, self._unreported = tuple(self._unreported.items()), {}
-        for start in range(0, len(held) if self.table.reported is not None else 0, LCK_HOLDINGS_PER_MESSAGE):
-            part = held[start : start + LCK_HOLDINGS_PER_MESSAGE]
-            self._outbox.send(Holdings(self.context.wall_time, self._ring_seq, part))
-
     def _on_holdings(self, nodeid: int, data: bytes) -> None:
         message = codec.decode_holdings(data)
         if self._synchronised and message.ring_seq == self._ring_seq:
             self.table.report(message.held, message.time)
             self._notify_clients()
-            self._reconcile()
 
     def _on_set_claim(self, nodeid: int, data: bytes) -> None:
         message, table = codec.decode_set_claim(data), self.table
@@ -451,14 +440,16 @@ class Lck(Service):
         if self._synchronised:
             self._unseen_grants += self.table.waiting
         self.table.is_granting = self._synchronised = self._lease.valid = False
+        self._reports.suspend()
+        if change.transitional:
+            self._doubts.on_transitional(change.left, change.members)
+        else:
+            self._doubts.on_regular()
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
         """Hold back outgoing messages and start a new state exchange."""
-        # Invariant: no other partition can hold these. Their lease runs, and a closed outbox lets no release
-        # out.
-        earlier = self._unreported if self._outbox.closed else {}
         has_lease = self._lease.seconds > 0 or not self._may_be_replaced
-        self._unreported = earlier | self._requests.held_resources() if has_lease else {}
+        self._reports.on_ring(ring_id.seq, self._requests.held_resources() if has_lease else None)
         self._ledger.wait_for_clients(max(self._requests.stopping_until, self._quarantine.stops_at))
         self._outbox.closed = True
         self._discard_merge()
@@ -572,7 +563,9 @@ class Lck(Service):
             job.advance(self.context.slices.pace.budget)
         resources = self.table.resources.values()
         left = [(one.name, lock.opened) for one in resources for lock in one.held.values() if lock.orphan]
+        pending = self._requests.pending_numbers()
         self.table.replace(merge.table)
+        self._requests.repeat_changed(pending)
         self._close_again(left)
         self._quarantine.on_merge(merge.dropped)
         self._requests.report_dropped()

@@ -28,6 +28,9 @@ LCK_CALLS_MAX: Final = 1024
 LCK_HOLDINGS_PER_MESSAGE: Final = 128
 """Number of resources in one report of held locks. A node sends as many reports as it needs."""
 
+LCK_REPORTED_MAX: Final = 262_144
+"""Maximum number of free resources that one node reports in one ring. Others wait for the absent nodes."""
+
 LCK_NUMBERS: Final = 1000
 """Number of fencing tokens reserved with each grant, for use by the fast path in `relocks`."""
 

@@ -124,12 +124,12 @@ class RenewLease(NamedTuple):
 
 
 class Holdings(NamedTuple):
-    """Reports resources that the sender's clients held, under an unexpired lease, when the ring formed."""
+    """Reports resources that no absent node can hold: the sender held them, or knows that they are free."""
 
     time: int
     ring_seq: int
     held: tuple[tuple[bytes, bool], ...]
-    """Pairs of a resource's name and whether the lock was exclusive."""
+    """Pairs of a resource's name and whether it may be granted in exclusive mode."""
 
 
 Operation = (

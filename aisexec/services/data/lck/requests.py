@@ -102,6 +102,8 @@ class GrantPolicy(NamedTuple):
     """Returns the seconds left on the lease, or None if locks stay valid until they are revoked."""
     start_lease: Callable[[], None]
     """Starts the lease's timer, which stops whenever it finds no holder."""
+    before_request: Callable[[bytes], None]
+    """Reports the resource with this name, if only a report lets the ring grant it."""
 
 
 class Requests:
@@ -308,6 +310,7 @@ class Requests:
         self._pending[serial] = PendingLock(
             client, session=session, lock=request.lock, reply=reply, message=outgoing
         )
+        self._policy.before_request(opened.name)
         self._outbox.send(outgoing)
 
     def _check_lock(
@@ -354,7 +357,7 @@ class Requests:
         if result is Result.GRANTED:
             if pending.cancelled:
                 result = Result.NOT_QUEUED
-            elif not self._policy.can_rely_on_grants():
+            elif not self._policy.can_rely_on_grants() or lock.number == pending.refused_number:
                 self._retry_later(pending)
                 return
             elif self._policy.is_quarantined(lock):
@@ -490,6 +493,10 @@ class Requests:
         resources = dict.fromkeys(self._resources_of(serials))
         return {one.name: one.exclusive for one in resources if one is not None}
 
+    def wanted_resources(self) -> Iterator[bytes]:
+        """Yield the resource of each local request that has no final outcome yet."""
+        return (pending.message.name for pending in self._pending.values())
+
     def _resources_of(self, serials: Iterable[int]) -> Iterator[Resource | None]:
         """Yield the resource of each local lock, or None if the table lacks the lock.
 
@@ -577,6 +584,29 @@ class Requests:
             elif resource is None and pending.withheld and not self._is_leaving:
                 pending.withheld = False  # a merge dropped the grant, so queue the request again
                 self._outbox.send(pending.message._replace(time=self._context.wall_time))
+
+    def pending_numbers(self) -> dict[int, int]:
+        """Return the fencing token of each pending request that is in the table, or 0 if it waits."""
+        numbers = {}
+        for serial, resource in zip(self._pending, self._resources_of(self._pending), strict=True):
+            if resource is not None:
+                lock = resource.held.get(Key(self._context.nodeid, serial))
+                numbers[serial] = lock.number if lock else 0
+        return numbers
+
+    def repeat_changed(self, before: Mapping[int, int]) -> None:
+        """Have `reconcile` repeat the requests that a merge has dropped, or granted from another table.
+
+        Such a grant dates from the break of the ring. This partition may have granted the resource since,
+        with a higher token.
+        """
+        after = self.pending_numbers()
+        for serial, _ in sorted(before.items() - after.items()):
+            pending = self._pending[serial]
+            if after.get(serial):
+                pending.refused_number = after[serial]
+                self._send_unlock(serial)
+            self._retry_later(pending)
 
     def report_dropped(self) -> None:
         """Tell the local holders whose locks a merge has dropped."""

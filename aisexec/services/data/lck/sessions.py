@@ -61,5 +61,7 @@ class PendingLock(BlockedCall):
     """True if the client no longer wants the lock. The request in flight may still be granted."""
     withheld: bool = False
     """True if the table has granted the lock, but it is not yet safe to tell the client."""
+    refused_number: int = 0
+    """The fencing token of a grant that came from another partition's table, and is being given back."""
     message: LockRequest
     """The multicast request, kept in case it has to be sent again."""

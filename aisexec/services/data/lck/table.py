@@ -265,7 +265,7 @@ class Table:
             self._serve(resource, time)
 
     def set_granting(self, time: int, *, allowed: bool, own: bool = False, upgrades: bool = False) -> None:
-        """Resume or suspend granting. If `own` is set, grant only resources that members already hold.
+        """Resume or suspend granting. If `own` is set, grant only resources that members have reported.
 
         A resource that they share is then granted only in shared mode, unless `upgrades` is set.
         """
@@ -281,7 +281,7 @@ class Table:
             self._serve(resource, time)
 
     def report(self, held: Iterable[tuple[bytes, bool]], time: int) -> None:
-        """Record the resources that a member holds, each with whether its lock is exclusive."""
+        """Record the resources that a member has reported, each with whether it may be exclusive."""
         if self.reported is None:
             return
         for name, is_exclusive in held:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from aisexec.services.base import lease
 from aisexec.services.data.lck import engine, outbox, quarantine, relocks
+from aisexec.services.data.lck.doubts import Doubts
 from aisexec.services.data.lck.leaving import Leaving
 from aisexec.services.data.lck.numbers import Numbers
 from aisexec.services.data.lck.requests import Requests
@@ -34,9 +37,55 @@ def _lck_quorum_ignored() -> Patches:
     return [(Decision, "claim", lambda self, use: Claim.EVERYTHING)]
 
 
-@mutation("lck-never-safe", "locks are granted without safe delivery", "lock numbers")
+@mutation("lck-never-safe", "locks are granted without safe delivery", "lock exclusion")
 def _lck_never_safe() -> Patches:
     return [(outbox, "SAFE", frozenset())]
+
+
+@mutation("lck-doubt-waiting", "a lost node's waiting request leaves a lock free", "lock exclusion")
+def _lck_doubt_waiting() -> Patches:
+    on_transitional = Doubts.on_transitional
+
+    def only_held(self: Doubts, left: Iterable[int], stayed: Iterable[int]) -> None:
+        on_transitional(self, left, stayed)
+        self._requested = {one.name for one, lock in self._table if lock.number and lock.key.nodeid in left}
+
+    return [(Doubts, "on_transitional", only_held)]
+
+
+@mutation("lck-doubt-late", "a request in the transitional configuration leaves a lock free",
+          "lock exclusion")  # fmt: skip
+def _lck_doubt_late() -> Patches:
+    return [(Doubts, "on_late_request", lambda self, nodeid, name: None)]
+
+
+@mutation("lck-doubt-exclusive", "a shared holder rules out a grant to a lost node", "lock exclusion")
+def _lck_doubt_exclusive() -> Patches:
+    def is_held(self: Doubts, name: bytes) -> bool:
+        resource = self._table.resources.get(name)
+        return resource is not None and any(key.nodeid in self._stayed for key in resource.held)
+
+    return [(Doubts, "_is_excluded", is_held)]
+
+
+@mutation("lck-doubt-stayed", "a holder that was lost too rules out a grant", "lock exclusion")
+def _lck_doubt_stayed() -> Patches:
+    def is_held(self: Doubts, name: bytes) -> bool:
+        resource = self._table.resources.get(name)
+        return resource is not None and resource.exclusive
+
+    return [(Doubts, "_is_excluded", is_held)]
+
+
+@mutation("lck-doubt-sent", "a holder that has sent its release rules out a grant", "lock exclusion")
+def _lck_doubt_sent() -> Patches:
+    on_transitional = Doubts.on_transitional
+
+    def decide_at_once(self: Doubts, left: Iterable[int], stayed: Iterable[int]) -> None:
+        on_transitional(self, left, stayed)
+        self._requested = {name for name in self._requested if not self._is_excluded(name)}
+
+    return [(Doubts, "on_transitional", decide_at_once)]
 
 
 @mutation("lck-joins-empty", "a node that joins keeps its own empty table", "lock exclusion")

@@ -34,8 +34,9 @@ def problems(view: View, ledger: Ledger) -> Iterator[Problem]:
         yield _waits(f"{view.names[nodeid]}: cannot stop a service", effect, obstacle)
     if fences.unfencing.problem:
         yield _waits("unfencing fails", "No service starts on this node:", explain.describe_unfencing())
+    locks = "Locks that an absent node may hold are" if decision.is_sole else "No free lock is granted:"
     for nodeid in decision.awaited(Use.LOCKS)[:NAMED_MAX]:
-        yield _waits(LOCKS_WAIT, "No free lock is granted:", explain.describe_wait(nodeid, Use.LOCKS))
+        yield _waits(LOCKS_WAIT, locks, explain.describe_wait(nodeid, Use.LOCKS))
     for nodeid in list(view.unadmitted)[:NAMED_MAX]:
         name = view.names[nodeid]
         obstacle = explain.describe_admission(nodeid)

@@ -12,11 +12,14 @@ from aisexec.services.base.slices import Pace
 from aisexec.services.data.lck.codec import pack_entry
 from aisexec.services.data.lck.engine import Lck
 from aisexec.services.data.lck.messages import Entry
+from aisexec.services.data.lck.requests import WITHHELD_RETRY
 from aisexec.services.data.lck.table import Lock, Owner
 from aisexec.services.fencing.engine import FenceMonitor
 from aisexec.services.ledger.engine import NoLedger
 from aisexec.totem.types import Configuration, RingId
+from aisexec_ipc.layouts import lck
 from tests.harness.function_calls import function_calls
+from tests.harness.shared.unit.lck import LockClient, Node
 from tests.unit.services.data.lck.support import PR
 from tests.unit.services.support import StageContext
 
@@ -167,3 +170,23 @@ def test_reload_during_the_merge_gives_all_members_the_same_table():
         ring.rotate()
     ring.activate()
     assert [len(table) for table in ring.tables()] == [5] * 3
+
+
+def test_grant_from_another_table_is_given_back_and_requested_again():
+    """Its token dates from the break of the ring, and is lower than that of a holder in between."""
+    node = Node()
+    holder, waiter = LockClient(node, 1), LockClient(node, 2)
+    between = holder.lock(1).number
+    ticket = waiter.lock(1).ticket
+    table, requests = node.lck.table, node.lck._requests
+    before = requests.pending_numbers()
+    table.unlock(next(iter(table.resources[b"r"].held)), 0)
+    ((granted, _),) = table.take_outcomes()
+    granted.number = between - 1
+    requests.repeat_changed(before)
+    requests.reconcile()
+    assert ticket not in requests.holders
+    for _ in range(2):
+        node.pass_time(WITHHELD_RETRY)
+    answer = waiter.call(lck.LCK_WAIT_REQUEST, lck.LckRequest.WAIT, ticket)
+    assert lck.LCK_LOCK_RESPONSE.unpack(answer).number > between

@@ -1,0 +1,63 @@
+"""Tells which resources no absent node can hold, so that they need not wait for its release (rule REPORT).
+
+A node grants only in a term, and only a request that it has delivered safely. Every other member of that term
+then delivers the request too, at the latest in its transitional configuration. A node that has missed no term
+since it synchronised in a clear one therefore knows every resource that an absent node may hold.
+
+tests/model/locks.pml checks the first half of this argument, and tests/model/ledger.pml the second.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from aisexec.services.data.lck.table import Table
+from aisexec.services.ledger.decision import Decision
+
+
+class Doubts:
+    """The resources that nodes held or had requested when they left this node's ring."""
+
+    def __init__(self, table: Table) -> None:
+        self._table = table
+        self._lineage: int | None = None
+        """The ledger's lineage when this node was last synchronised in a clear term."""
+        self._names: set[bytes] = set()
+        self._left: frozenset[int] = frozenset()
+        self._stayed: frozenset[int] = frozenset()
+        """The nodes that the current transitional configuration has left behind, and its members."""
+        self._requested: set[bytes] = set()
+        """The resources that the nodes which have left hold or have requested."""
+
+    def on_clear(self, lineage: int) -> None:
+        """Forget all doubts. No absent node holds anything, and the table has the locks of all members."""
+        self._lineage, self._names = lineage, set()
+
+    def on_transitional(self, left: Iterable[int], stayed: Iterable[int]) -> None:
+        """Note the locks and requests of the lost nodes. These nodes may have granted any of the requests."""
+        self._left = lost = frozenset(left)
+        self._stayed = frozenset(stayed)
+        locks = self._table.locks.items() if lost else ()
+        self._requested = {resource.name for key, resource in locks if key[0] in lost}
+
+    def on_late_request(self, nodeid: int, name: bytes) -> None:
+        """Note a request that its sender may have granted, even if this table refuses it."""
+        if nodeid in self._left:
+            self._requested.add(name)
+
+    def on_regular(self) -> None:
+        """Doubt the noted resources, now that all messages of the old ring are delivered."""
+        self._names.update(name for name in self._requested if not self._is_excluded(name))
+        self._left, self._requested = frozenset(), set()
+
+    def _is_excluded(self, name: bytes) -> bool:
+        """Return True if an exclusive holder has stayed, and so cannot have sent its release."""
+        resource = self._table.resources.get(name)
+        return bool(resource and resource.exclusive and next(iter(resource.held)).nodeid in self._stayed)
+
+    def are_known(self, decision: Decision) -> bool:
+        """Return True if the absent nodes can hold nothing but the resources that are in doubt."""
+        return decision.is_sole and decision.lineage == self._lineage
+
+    def __contains__(self, name: bytes) -> bool:
+        return name in self._names
