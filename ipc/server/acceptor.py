@@ -126,6 +126,8 @@ class Acceptor:
         self._handshakes: dict[int, Handshake] = {}
         self._listeners: dict[int, tuple[str, socket.socket]] = {}
         self._paths: list[str] = []
+        self._waiting: dict[int, None] = {}
+        """The descriptors whose events have not been handled, oldest first."""
         self._closed = False
         self._left = CONNECTIONS_PER_TURN
         try:
@@ -183,14 +185,16 @@ class Acceptor:
     def ready(self, fd: int) -> None:
         """Handle an event on a listening socket or a pending handshake.
 
-        If this turn's quota is used up, the event is ignored, and epoll reports it again in the next turn.
+        If this turn's quota is used up, epoll reports the event again in the next turn.  The oldest event is
+        handled first, because epoll keeps its order, so that a busy service would always use the quota.
         """
-        if self._left <= 0:
-            return
-        if fd in self._handshakes:
-            self._advance(self._handshakes[fd])
-        elif fd in self._listeners:
-            self._accept(*self._listeners[fd])
+        self._waiting[fd] = None
+        while self._left > 0 and self._waiting:
+            del self._waiting[oldest := next(iter(self._waiting))]
+            if oldest in self._handshakes:
+                self._advance(self._handshakes[oldest])
+            elif oldest in self._listeners:
+                self._accept(*self._listeners[oldest])
 
     def detach(self, handshake: Handshake) -> None:
         """Stop tracking a handshake.  The caller takes over its socket."""
