@@ -3,6 +3,7 @@
 
 from libc.errno cimport EAGAIN, EINTR, errno
 
+from aisexec_ipc._collector cimport refuse_if_interrupting
 from aisexec_ipc._forks cimport notice_fork
 from aisexec_ipc._ring cimport Ring
 
@@ -176,6 +177,7 @@ cdef class Channel:
             self.end_call()
 
     cdef begin_call(self, bound):
+        refuse_if_interrupting()
         self._enter()
         try:
             if bound is None:
@@ -218,6 +220,7 @@ cdef class Channel:
         return response
 
     def send(self, parts, *, limit=LIMIT_NORMAL, bint wait=True, loop=None):
+        refuse_if_interrupting()
         self._enter()
         try:
             self._post(parts, limit, False, wait, loop)
@@ -225,6 +228,7 @@ cdef class Channel:
             self._leave()
 
     def try_send(self, parts, long limit):
+        refuse_if_interrupting()
         if self._send_lock.locked() or self.is_broken or self.unannounced:
             return False
         # Nothing below runs bytecode or releases the GIL, so it needs no lock.
@@ -244,11 +248,13 @@ cdef class Channel:
         return self.unannounced != 0
 
     def flush(self):
+        refuse_if_interrupting()
         with self.pinned(), self._send_lock:
             self._announce()
 
     def send_some(self, list messages not None):
         cdef Py_ssize_t count = 0
+        refuse_if_interrupting()
         self._enter()
         try:
             with self._send_lock:
@@ -324,6 +330,7 @@ cdef class Channel:
     # --- events -----------------------------------------------------------------------------------
 
     cpdef take_event(self):
+        refuse_if_interrupting()
         self.check_usable()
         try:
             event = self.events.read(0)
@@ -345,6 +352,7 @@ cdef class Channel:
 
     def wait_event(self, timeout):
         cdef int flags = 0
+        refuse_if_interrupting()
         end = None if timeout is None else monotonic() + timeout
         self._enter()
         try:

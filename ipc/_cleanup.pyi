@@ -21,6 +21,14 @@ def complete(step: Callable[[*_Arguments], _T], *arguments: *_Arguments) -> _T:
 def on_failure(clean_up: Callable[[Any], object]) -> Callable[[_F], _F]:
     """Decorate a method, so that the step `clean_up(self)` follows any exception, even at its first line."""
 
+class Diverted:
+    """A method that calls `divert(method, arguments, keywords)` instead, if its caller must not wait.
+
+    That is so in a finalizer that `is_interrupting`, and while the interpreter shuts down.
+    """
+
+    def __init__(self, divert: Callable[..., object], method: Callable[..., object]) -> None: ...
+
 class Finally:
     """A context that runs a step at its end, as `complete` does."""
 

@@ -1,12 +1,15 @@
 # cython: language_level=3
 """Clean-up that an asynchronous exception cannot skip.  See _cleanup.pyi."""
 
+from aisexec_ipc._collector cimport assign, is_in_finalizer, is_interrupting, restore
+
 import contextlib
 import functools
 from types import FunctionType
 
 cdef extern from "Python.h":
     object PyMethod_New(object function, object instance)
+    bint Py_IsInitialized()
 
 
 cdef run_to_end(step, tuple arguments):
@@ -65,6 +68,19 @@ def on_failure(clean_up):
     return functools.partial(GuardedMethod, clean_up)
 
 
+cdef class Diverted(FunctionProxy):
+    cdef object divert
+
+    def __init__(self, divert, method):
+        super().__init__(method)
+        self.divert = divert
+
+    def __call__(self, *arguments, **keywords):
+        if is_interrupting() or not Py_IsInitialized():
+            return self.divert(self.function, arguments, keywords)
+        return self.function(*arguments, **keywords)
+
+
 cdef class Finally:
     cdef object step
     cdef tuple arguments
@@ -81,15 +97,19 @@ cdef class Finally:
 
 cdef class Override:
     cdef object variable, value, token
+    cdef bint began_in_finalizer
 
     def __cinit__(self, variable, value):
         self.variable, self.value = variable, value
 
     def __enter__(self):
-        self.token = self.variable.set(self.value)
+        self.began_in_finalizer = is_in_finalizer()
+        self.token = assign(self.variable, self.value)
 
     def __exit__(self, kind, value, trace):
-        self.variable.reset(self.token)
+        # The collector ends an abandoned block in the context of whatever it has interrupted.
+        if self.began_in_finalizer or not is_in_finalizer():
+            restore(self.variable, self.token)
 
 
 cdef class LockGuard:

@@ -91,6 +91,9 @@ class Connection(Channel):
         self._rings = rings
         self._owner = os.getpid()
         _connections.add(self)
+        # A finalizer can keep this object alive.  This reference stops the same collection from closing the
+        # socket, whose number the channel would go on using.
+        weakref.finalize(self, id, sock).atexit = False
 
     def fileno(self) -> int:
         """Return a descriptor for select or poll that is readable while events are pending.

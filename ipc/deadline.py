@@ -14,6 +14,7 @@ from types import TracebackType
 from typing import Any, Final
 
 from aisexec_ipc._cleanup import LockGuard, Override, contextmanager, on_failure
+from aisexec_ipc._collector import assign, is_in_finalizer
 from aisexec_ipc._forks import after_fork, notice_fork
 from aisexec_ipc.addresses import socket_directory
 from aisexec_ipc.waiting import Waiter
@@ -48,24 +49,33 @@ class Deadline:
     Deadlines can be nested, and the earliest one applies.
     """
 
-    __slots__ = ("_at", "_extension", "_has_expired", "_outer")
+    __slots__ = ("_at", "_extension", "_has_ended", "_has_expired", "_outer")
 
     def __init__(self, seconds: float | None, extension: Callable[[], float] | None = None) -> None:
         self._at = math.inf if seconds is None else time.monotonic() + seconds
         self._extension = extension
         self._has_expired = False
+        self._has_ended = False
         self._outer: Deadline | None = None
 
     def _end(self) -> None:
         self._at = math.inf  # a task that was created in the context may outlive it
-        if current.get() is self:
-            current.set(self._outer)
+        self._has_ended = True
+        if current.get() is self and not is_in_finalizer():
+            assign(current, self._outer)
 
     @on_failure(_end)
     def __enter__(self) -> Deadline:
         notice_fork()  # its hook would otherwise remove this deadline later
+        self._has_ended = False
         self._outer = current.get()
-        current.set(self)
+        inner = self
+        while (outer := inner._outer) is not None:
+            if outer._has_ended:  # abandoned generators leave theirs behind, and the chain must not grow
+                inner._outer = outer._outer
+            else:
+                inner = outer
+        assign(current, self)
         return self
 
     @on_failure(_end)
@@ -102,7 +112,7 @@ current: Final[ContextVar[Deadline | None]] = ContextVar("deadline", default=Non
 """The innermost deadline of this thread or task."""
 
 # The worker of a process pool never leaves the block in which it was forked, so all its calls would expire.
-after_fork(lambda: current.set(None))
+after_fork(lambda: assign(current, None))
 
 
 def check() -> None:

@@ -27,6 +27,9 @@ ANSWER_MARGIN: Final = 2.0
 # The lock names that a handle keeps open for later locks.  The least recently used one is closed first.
 IDLE_LOCK_NAMES_MAX: Final = 128
 
+# The calls of finalizers that wait for the library's thread.
+POSTPONED_CALLS_MAX: Final = 100_000
+
 # After this many events, the handle drains the socket and yields to other greenlets or tasks.
 EVENTS_PER_TURN: Final = 64
 

@@ -10,10 +10,17 @@ _stopped: list[object] = []
 """The greenlets that `stop_copied_greenlet` has stopped.  Collecting one would unwind it."""
 
 
+def are_threads_greenlets() -> bool:
+    """Return True if gevent has patched the threads."""
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey is not None and bool(monkey.is_module_patched("threading"))
+
+
 def start_thread(name: str, target: Callable[..., object], *arguments: object) -> None:
     """Run `target` in a daemon thread, or in a greenlet if gevent has patched the threads."""
-    monkey = sys.modules.get("gevent.monkey")
-    if monkey is not None and monkey.is_module_patched("threading"):
+    if sys.is_finalizing():
+        raise RuntimeError("cannot start a thread while Python exits")  # Python 3.11 would wait forever
+    if are_threads_greenlets():
         import gevent
 
         # A fork copies a patched thread, but `threading` forgets it, and raises KeyError when it ends.

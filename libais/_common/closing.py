@@ -6,6 +6,7 @@ from types import TracebackType
 from typing import Self
 
 from aisexec_ipc._cleanup import on_failure
+from libais._common.finalizers import cannot_await
 from libais._common.process_bound import ProcessBound
 from libais._common.threads import to_completion
 
@@ -37,4 +38,7 @@ class Closing(ProcessBound):
     async def __aexit__(
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self.aclose()
+        if cannot_await():
+            self.close()
+        else:
+            await self.aclose()

@@ -7,13 +7,13 @@ import errno
 import sys
 import time
 import warnings
-from collections import deque
 from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
 from types import GenericAlias, TracebackType
 from typing import TYPE_CHECKING, ClassVar, Self, TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import on_failure
+from aisexec_ipc._collector import is_interrupting
 from aisexec_ipc.addresses import socket_directory, using_directory
 from aisexec_ipc.client import LIMIT_NORMAL, Connection, connect
 from aisexec_ipc.connection import IpcError
@@ -24,6 +24,7 @@ from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_ipc.ring_sizes import RingSizes
 from aisexec_ipc.waiting import Waiter, default_waiter
 from libais._common import send_check
+from libais._common.finalizers import Call, cannot_await, postponed
 from libais._common.finalizing import afinalize, disconnect, finalizing
 from libais._common.process_bound import ProcessBound
 from libais._common.types import Dispatch
@@ -106,7 +107,6 @@ class ServiceHandle(ProcessBound, Generic[E]):
         self.retry_for = retry_for
         self._waiting_tasks: dict[asyncio.AbstractEventLoop, dict[asyncio.Future[None], None]] = {}
         """The tasks that wait for an event, in the order of their arrival."""
-        self._abandoned_iterations: deque[Callable[[], None]] = deque()
         self._directory = socket_directory()
         """Further connections of this handle must reach the same daemon."""
         self._connection = self._connect(
@@ -449,12 +449,18 @@ class ServiceHandle(ProcessBound, Generic[E]):
     async def __aexit__(
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self.aclose()
+        if cannot_await():
+            self.close()
+        else:
+            await self.aclose()
 
     def __del__(self) -> None:
         connection = getattr(self, "_connection", None)
         # At interpreter shutdown, modules that close() needs may be gone, and the kernel closes the socket.
         if connection is not None and not connection.closed and not sys.is_finalizing():
+            if is_interrupting():  # other finalizers may have postponed calls on this handle
+                postponed.add(Call(ServiceHandle.__del__, (self,), {}))
+                return
             warnings.warn(f"unclosed {self!r}", ResourceWarning, stacklevel=1, source=self)
             connection.close()
 

@@ -8,16 +8,16 @@ from collections.abc import Iterator
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
+from libais._common.finalizers import safe_in_finalizers
 from libais._common.handle import ServiceHandle
 from libais.errors import CsException, LibraryError, NoSectionsError
 
 T = TypeVar("T")
 
 
+@safe_in_finalizers
 class ServiceIteration(Iterator[T]):
     """An iterator that is finalized when it is exhausted or by a `with` block.
-
-    If the block is in a generator that is abandoned, the handle's next iteration finalizes it instead.
 
     what: the name of the C function that returns the next entry, used in error messages.
     """
@@ -26,9 +26,6 @@ class ServiceIteration(Iterator[T]):
         self._handle = handle
         self._what = what
         self._finalized = False
-        while handle._abandoned_iterations:
-            with contextlib.suppress(IndexError, CsException):
-                handle._abandoned_iterations.popleft()()
 
     # --- for the services ----------------------------------------------------------------------
 
@@ -72,8 +69,7 @@ class ServiceIteration(Iterator[T]):
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
         if kind is GeneratorExit:
-            # The garbage collector may close the generator in any thread, even inside a call on this handle
-            # or in an event loop, so this must not wait for the daemon.
-            self._handle._abandoned_iterations.append(self.finalize)
+            with contextlib.suppress(CsException):  # nobody could catch it
+                self.finalize()
         elif not self._handle.closed:
             self.finalize()

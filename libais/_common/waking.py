@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Finally
+from aisexec_ipc._collector import refuse_if_interrupting
 from libais._common.gate import Gate
 
 if TYPE_CHECKING:
@@ -45,6 +46,7 @@ class Signal:
 
     def wait(self, is_met: Callable[[], bool], end: float) -> bool:
         """Wait until `is_met` or the monotonic time `end`, and return whether the condition holds."""
+        refuse_if_interrupting()
         gate = Gate(threading.Lock())
         with Finally(self._wakers.discard, gate.wake):
             for pause in self._pauses(gate.wake, is_met, end):

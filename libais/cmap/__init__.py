@@ -54,6 +54,7 @@ from aisexec_ipc.layouts.cmap import (
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.waiting import Waiter
 from libais._common import set_public_module
+from libais._common.finalizers import safe_in_finalizers
 from libais._common.handle import ContextHandle
 from libais._common.sa_types import as_bytes
 from libais._common.types import Dispatch
@@ -102,6 +103,7 @@ STEP_MIN: Final = -(2**31)
 STEP_MAX: Final = 2**31 - 1
 
 
+@safe_in_finalizers
 class Track:
     """A subscription to changes of a key.  It ends with `delete`, a `with` block or its handle."""
 

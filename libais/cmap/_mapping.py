@@ -6,6 +6,7 @@ from collections.abc import Iterator, MutableMapping
 from typing import TYPE_CHECKING
 
 from aisexec_ipc.layouts.cmap import ValueType
+from libais._common.finalizers import safe_in_finalizers
 from libais.cmap._types import FLOATS, INTEGERS, Plain
 from libais.errors import InvalidParamError, NotExistError
 
@@ -13,6 +14,7 @@ if TYPE_CHECKING:
     from libais.cmap import Handle
 
 
+@safe_in_finalizers
 class MapView(MutableMapping[str, Plain]):
     """A live dictionary view of the keys under a prefix.  Every access is a request to the daemon.
 

@@ -11,6 +11,7 @@ from typing import Any, ClassVar, Generic, TypeVar
 from aisexec_ipc._cleanup import Override
 from libais._common.call_thread import Assignment
 from libais._common.closing import Closing
+from libais._common.finalizers import cannot_await
 from libais._common.threads import cancellable
 from libais.connection.changes import arun_change, run_change
 from libais.connection.session import H, Link, R, calling_loop
@@ -103,7 +104,10 @@ class Opening(Awaitable[C], Generic[C]):
     async def __aexit__(
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self._opened.aclose()
+        if cannot_await():
+            self._opened.close()
+        else:
+            await self._opened.aclose()
 
 
 class Acquiring(Opening[C]):

@@ -11,6 +11,7 @@ from typing import Final, SupportsInt
 
 from aisexec_ipc import deadline, kv
 from aisexec_ipc._cleanup import Finally, Override
+from aisexec_ipc._collector import refuse_if_interrupting
 from aisexec_ipc._forks import notice_fork
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Request
 from libais._common import send_check
@@ -117,6 +118,7 @@ class KeyValue(Operations, ProcessBound):
         return run_change(self._session, describe(request), call, StoreLockLostError, _needs_lock(request))
 
     def _call(self, request: Request, timeout: float | None) -> Answer:
+        refuse_if_interrupting()
         end = end_of(self._session.timeout if timeout is None else timeout)
         generation = notice_fork()
         if (background := self._newest_background.link._ready) is not None:

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from aisexec_ipc import kv
 from aisexec_ipc._cleanup import complete
+from aisexec_ipc._collector import refuse_if_interrupting
 from aisexec_ipc.kv import Answer, Error, Event, Failure
 from libais._common.background import stop_copied_greenlet
 from libais._common.timeouts import end_of, timeout_error
@@ -110,10 +111,12 @@ class Watch(Source[Event]):
     @property
     def revision(self) -> int:
         """The program has got all events up to this revision.  A new watch can begin with the next one."""
+        refuse_if_interrupting()
         with self._lock:
             return (self._unread[0].entry.mod_revision if self._unread else self._next) - 1
 
     def get(self, timeout: float | None = None) -> Event:
+        refuse_if_interrupting()
         end = end_of(timeout)
         while (event := self._take()) is None:
             if not self._signal.wait(self._has_news, end):

@@ -18,6 +18,7 @@ from typing import Any, Final, Generic, Literal, NoReturn, TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Finally, Override
+from aisexec_ipc._collector import refuse_if_interrupting
 from aisexec_ipc._forks import after_fork, notice_fork
 from aisexec_ipc.addresses import is_directory_selected, socket_directory, using_directory
 from aisexec_ipc.waiting import Waiter, default_waiter
@@ -197,6 +198,7 @@ class Link(Generic[H, R]):
 
     def wait_directly(self, what: str, action: Callable[[R, float | None], T], timeout: float | None) -> T:
         """Like `wait`, but prepare for retries only after a failure.  The action must bound all its waits."""
+        refuse_if_interrupting()
         ready = self._ready
         if ready is None or self._is_broken(ready) or send_check.current.get() is not None:
             return self.wait(what, action, timeout)
@@ -292,6 +294,7 @@ class Link(Generic[H, R]):
         is_read: bool = False,
         failed: _FailedAttempt[H, R] | None = None,
     ) -> T:
+        refuse_if_interrupting()
         spent = failed.seconds if failed else 0.0
         limit = deadline.Deadline(None if seconds is None else seconds + margin - spent)
         end = math.inf if seconds is None else time.monotonic() + seconds - spent
@@ -528,6 +531,7 @@ class Session:
 
         A finalizer cannot do this, because closing may block, and finalizers run in the middle of any call.
         """
+        refuse_if_interrupting()
         for link in self.links.copy():
             if link.is_unused:
                 close_without_waiting(link.close)
@@ -618,6 +622,7 @@ def all_sessions() -> list[Session]:
 
 def close_unused_sessions() -> None:
     """Close the connections that the program has dropped.  Their threads keep them from being collected."""
+    refuse_if_interrupting()
     for session in all_sessions():
         if not session.closed and session.is_unused:
             close_without_waiting(session.close)

@@ -20,6 +20,7 @@ from aisexec_ipc.layouts.cpg import (
     McastRequest,
     ZcHeader,
 )
+from libais._common.finalizers import safe_in_finalizers
 from libais.errors import InvalidParamError, NoSpaceError
 from libais.limits import SHARED_MEMORY_ATTEMPTS
 
@@ -56,6 +57,7 @@ def create_shared_memory(map_size: int) -> tuple[str, mmap.mmap]:
     raise NoSpaceError(f"cpg_zcb_alloc: no free name /dev/shm/{ZERO_COPY_PREFIX}*")
 
 
+@safe_in_finalizers
 class ZeroCopyBuffer:
     """A buffer returned by `Handle.zcb_alloc`.  Write the message to `data`; `len(buffer)` is its size.
 

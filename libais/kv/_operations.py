@@ -8,6 +8,7 @@ from typing import Any, SupportsInt, TypeAlias
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Relation, Request, Target
 from libais._common import sa_types
+from libais._common.finalizers import safe_in_finalizers
 from libais.kv import _expiry
 
 Data: TypeAlias = "str | bytes | bytearray | memoryview"
@@ -93,6 +94,7 @@ def branch(answer: Answer) -> Branch:
     return answer.result
 
 
+@safe_in_finalizers
 class Operations:
     """Each read sees all writes that have returned before it, on any node.  A write returns once durable."""
 

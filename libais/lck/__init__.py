@@ -25,6 +25,7 @@ import contextlib
 import itertools
 import math
 import select
+import sys
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
@@ -32,6 +33,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Finally
+from aisexec_ipc._collector import is_interrupting
 from aisexec_ipc.addresses import using_directory
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
@@ -55,7 +57,8 @@ from aisexec_ipc.layouts.lck import (
     LckWaitRequest,
 )
 from aisexec_ipc.layouts.sa import NAME_MAX
-from aisexec_ipc.waiting import GeventWaiter, Waiter
+from aisexec_ipc.waiting import GeventWaiter, Waiter, poll_now
+from libais._common.finalizers import postponed
 from libais._common.finalizing import finalizing
 from libais._common.listings import Listings
 from libais._common.node_probe import node_probe
@@ -239,8 +242,8 @@ class Handle(WaitingHandle[Lost]):
         # Another thread may read the notice of the loss before this one has read the grant.
         self._locks[lock.id] = lock
         try:
-            if self._abandoned:
-                self._unlock_abandoned()
+            if self._abandoned or postponed.calls:
+                self._unlock_abandoned(lock.name)
             if greenlets is not None:
                 status, number = greenlets.acquire(self, lock, timeout)
             else:
@@ -278,7 +281,9 @@ class Handle(WaitingHandle[Lost]):
         end = None if timeout is None else time.monotonic() + timeout
 
         def request_briefly() -> bool:
-            if self._abandoned or not can_call_briefly(self._connection) or not self._idle.lend(lock):
+            if self._abandoned or postponed.calls:
+                return False
+            if not can_call_briefly(self._connection) or not self._idle.lend(lock):
                 return False
             self._locks[lock.id] = lock
             return brief.run(lock_request(LckRequest.LOCK_ASYNC, lock, owner, timeout))
@@ -289,7 +294,7 @@ class Handle(WaitingHandle[Lost]):
             if not lock._resource:
                 provide_resource(self, lock)
             self._locks[lock.id] = lock
-            self._unlock_abandoned()
+            self._unlock_abandoned(lock.name)
             left = None if end is None else max(end - time.monotonic(), 1 / NANOSECONDS)  # 0 means NO_QUEUE
             self._request(LOCK_CALL, lock_request(LckRequest.LOCK_ASYNC, lock, owner, left))
 
@@ -372,7 +377,7 @@ class Handle(WaitingHandle[Lost]):
 
     def _release_later(self, lock: Lock) -> None:
         self._locks.pop(lock.id, None)
-        if lock._resource and not self.closed:
+        if lock._resource and not self.closed and not sys.is_finalizing():  # the exit releases it
             self._abandoned.add(lock.id)
             in_thread(lambda: self._unlock_eventually(lock.id))
             self._idle.reclaim(lock)
@@ -390,8 +395,14 @@ class Handle(WaitingHandle[Lost]):
             pass  # the lock is already lost
         self._abandoned.discard(number)
 
-    def _unlock_abandoned(self) -> None:
+    def _unlock_abandoned(self, name: bytes) -> None:
         """Precede a lock request, which would otherwise be a deadlock with its owner's abandoned lock."""
+
+        def has_name(target: object) -> bool:
+            lock = getattr(target, "_lock", target)  # a connection's lock wraps one of ours
+            return isinstance(lock, Lock) and lock._handle is self and lock.name == name
+
+        postponed.wait(self._waiter, has_name)
         for number in self._abandoned.copy():
             self._request_unlock(number)
 
@@ -595,6 +606,8 @@ class Handle(WaitingHandle[Lost]):
         """Update the locks' `lost` flags without blocking.  The events stay queued for the program."""
         try:
             self._check_owner("lost")
+            if is_interrupting() and not poll_now(self.fileno(), select.POLLIN):
+                return  # no notice has arrived, so a finalizer need not read
             with self._dispatch_lock:
                 self._collect()
                 self._has_unread = False

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from aisexec_ipc import deadline
+from aisexec_ipc._collector import refuse_if_interrupting
 from aisexec_ipc.waiting import GeventWaiter, Waiter
 from libais._common.background import is_thread_harmful
 from libais.errors import CsException
@@ -107,6 +108,7 @@ class LeaseWatch:
 
     def settle(self) -> None:
         """End a doubt: get a longer lease from the daemon, or report the locks as lost.  This is brief."""
+        refuse_if_interrupting()
         holder = self._holder()
         if holder is None:
             return

@@ -9,6 +9,7 @@ from typing import NamedTuple, Self
 import libais
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import on_failure
+from libais._common.finalizers import cannot_await, safe_in_finalizers
 from libais._common.sa_types import Name, encode
 from libais._common.threads import threaded, to_completion
 from libais.errors import FORKED, CsException, NoSpaceError, NotExistError
@@ -23,6 +24,7 @@ class Lost(NamedTuple):
     """The lost lock, or None if it has since been released."""
 
 
+@safe_in_finalizers
 class Lock:
     """A granted lock, returned by `Handle.exclusive` and `Handle.shared`.  A `with` block releases it."""
 
@@ -158,13 +160,17 @@ class Lock:
     async def __aexit__(
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self.arelease()
+        if cannot_await():
+            self.release()
+        else:
+            await self.arelease()
 
     def __repr__(self) -> str:
         state = "released" if self._released else "lost" if self._lost else self.mode.name.lower()
         return f"<libais.lck.Lock {self.name!r} {state}>"
 
 
+@safe_in_finalizers
 class Leadership(Lock):
     """The lock that a leader holds, returned by `Handle.leader`."""
 

@@ -6,9 +6,13 @@ from collections.abc import Awaitable, Callable, Generator
 from types import TracebackType
 from typing import Any, Generic, Protocol, TypeVar
 
+from libais._common.finalizers import cannot_await
+
 
 class Releasable(Protocol):
     """A lock that can be released."""
+
+    def release(self) -> None: ...
 
     async def arelease(self) -> None: ...
 
@@ -32,4 +36,7 @@ class PendingLock(Awaitable[L], Generic[L]):
     async def __aexit__(
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self._lock.arelease()
+        if cannot_await():
+            self._lock.release()
+        else:
+            await self._lock.arelease()

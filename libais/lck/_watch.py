@@ -20,7 +20,8 @@ class Watch:
         epoll = getattr(select, "epoll", None)
         self._epoll = (epoll or sys.modules["gevent.monkey"].get_original("select", "epoll"))()
         self._flag = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
-        weakref.finalize(self, os.close, self._flag).atexit = False
+        self._closing = weakref.finalize(self, os.close, self._flag)
+        self._closing.atexit = False
         self.is_set = False
         self._pid = os.getpid()
         for descriptor in socket, self._flag:
@@ -33,5 +34,5 @@ class Watch:
     def set(self) -> None:
         """Make the descriptor readable.  A forked child does not, because it shares it with its parent."""
         self.is_set = True
-        if os.getpid() == self._pid:
+        if os.getpid() == self._pid and self._closing.alive:  # a postponed call can outlast the collection
             os.eventfd_write(self._flag, 1)

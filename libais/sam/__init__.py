@@ -28,6 +28,7 @@ from enum import Enum, IntFlag, auto
 from typing import ClassVar, Final
 
 from aisexec_ipc.waiting import original
+from libais._common.finalizers import safe_in_finalizers
 from libais._common.sa_types import as_bytes
 from libais.errors import BadHandleError, CsException, InvalidParamError, LibraryError
 from libais.limits import SAM_DATA_MAX
@@ -68,6 +69,7 @@ class _Status(Enum):
     FINALIZED = auto()
 
 
+@safe_in_finalizers
 class Handle:
     """The supervision of this process (sam_initialize(3)).  A process can create only one handle.
 

@@ -22,7 +22,8 @@ OURS = {
     "libais._common.misuse", "libais._common.types", "libais.cmap", "libais.cmap._iteration",
     "libais.cmap._keys", "libais.cmap._mapping", "libais.cmap._types", "libais.errors", "libais.limits",
     "libais._common.send_check", "aisexec_ipc._forks", "libais._common.finalizing",
-    "libais._common.process_bound",
+    "libais._common.process_bound", "libais._common.finalizers", "libais._common.background",
+    "aisexec_ipc._collector",
     "libais._cmap_types", "libais._types",  # second names of two of these, for pickles
 }  # fmt: skip
 """The project's modules that all three commands need."""
@@ -34,7 +35,7 @@ COMMANDS = {
         "aisexec_tools.corosync.connections", "aisexec_tools.corosync.quorum_report",
         "aisexec_tools.corosync.quorum_state", "aisexec_ipc.layouts.cfg", "aisexec_ipc.layouts.quorum",
         "aisexec_ipc.layouts.votequorum", "libais.cfg", "libais._common.threads", "libais.quorum",
-        "libais.votequorum", "libais._common.background",
+        "libais.votequorum",
     },
 }  # fmt: skip
 
@@ -42,6 +43,7 @@ PYTHONS = {
     "abc", "array", "collections", "contextlib", "cython_runtime", "enum", "errno", "functools", "importlib",
     "itertools", "keyword", "math", "operator", "reprlib", "select", "selectors", "signal", "socket",
     "contextvars", "copyreg", "re", "struct", "threading", "types", "typing", "warnings", "weakref",
+    "atexit", "gc",
 }  # fmt: skip
 """The allowed standard library modules. Their private helper modules are not listed."""
 
