@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.data.lck import reports
+from aisexec.services.data.lck import doubts, reports
 from aisexec_ipc.errors import CsError
 from aisexec_tools.sim.checkers.calls import programs
 from aisexec_tools.sim.cluster.run import run
@@ -12,6 +12,7 @@ from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.lck.grants import grants
 from tests.harness.shared.sim.records import answer
 from tests.sim import doubt_plans
+from tests.sim.mutation_plans import small_plan
 
 HEAD = """
 seed 1
@@ -95,6 +96,22 @@ def test_node_reports_a_limited_number_of_free_locks(monkeypatch):
     assert [found[pid].since < 4 for pid in (11, 21, 31)] == [True, True, False]
 
 
+@pytest.mark.parametrize(("limit", "is_free"), [(2, True), (1, False)])
+def test_too_many_doubts_make_all_locks_wait(monkeypatch, limit, is_free):
+    monkeypatch.setattr(doubts, "LCK_DOUBTS_MAX", limit)
+    steps = client(11, "free") + client(13, "one") + client(23, "two")
+    steps += "1.5 lck.lock 3 13 exclusive 1\n1.5 lck.lock 3 23 exclusive 1\n"
+    found = granted(run(plan(steps + "2 crash 3\n2.5 lck.lock 1 11 exclusive 20\n")))
+    assert (found[11].since < NEW_RING) == is_free
+
+
+@pytest.mark.parametrize(("older", "is_free"), [(2, False), (3, True)], ids=["it stays", "it is lost"])
+def test_free_lock_waits_beside_a_member_of_the_previous_release(older, is_free):
+    steps = f"0.2 release {older} previous\n0.2 restart {older} 0.05\n" + client(11, "one")
+    found = granted(run(plan(steps + "2 crash 3\n2.5 lck.lock 1 11 exclusive 20\n")))
+    assert (found[11].since < NEW_RING) == is_free
+
+
 @pytest.mark.tier("ci")
 @pytest.mark.parametrize("fault", doubt_plans.STEPS)
 def test_lock_has_one_holder_whenever_the_node_is_cut_off(fault):
@@ -128,3 +145,9 @@ def test_request_that_only_a_lost_table_has_granted_survives_the_merge():
     found = granted(run(plan(OVERTAKEN + "4.2 lck.unlock 2 22\n")))
     assert found[22].since < NEW_RING < found[11].since < 5
     assert found[22].number < found[11].number
+
+
+@pytest.mark.tier("ci")
+def test_lock_that_a_merge_has_dropped_waits_for_a_holder_that_missed_the_merge():
+    found = granted(run(small_plan("lck-doubt-dropped")))
+    assert found[12].since < 4 < 8 < found[13].since

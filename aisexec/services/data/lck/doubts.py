@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from aisexec.services.data.lck.limits import LCK_DOUBTS_MAX
 from aisexec.services.data.lck.table import Table
 from aisexec.services.ledger.decision import Decision
 
@@ -47,8 +48,20 @@ class Doubts:
 
     def on_regular(self) -> None:
         """Doubt the noted resources, now that all messages of the old ring are delivered."""
-        self._names.update(name for name in self._requested if not self._is_excluded(name))
+        self._add(name for name in self._requested if not self._is_excluded(name))
         self._left, self._requested = frozenset(), set()
+
+    def on_merge(self, dropped: Iterable[bytes]) -> None:
+        """Doubt the resources whose holders a merge has dropped.
+
+        A holder's node may be lost before it installs the merge. It then keeps a lock that this table lacks.
+        """
+        self._add(dropped)
+
+    def _add(self, names: Iterable[bytes]) -> None:
+        self._names.update(names)
+        if len(self._names) > LCK_DOUBTS_MAX:  # doubt everything until the next clear term
+            self._lineage, self._names = None, set()
 
     def _is_excluded(self, name: bytes) -> bool:
         """Return True if an exclusive holder has stayed, and so cannot have sent its release."""

@@ -568,6 +568,7 @@ class Lck(Service):
         self._requests.repeat_changed(pending)
         self._close_again(left)
         self._quarantine.on_merge(merge.dropped)
+        self._doubts.on_merge(merge.dropped)
         self._requests.report_dropped()
         self._discard_merge()
 

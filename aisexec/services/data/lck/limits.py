@@ -31,6 +31,9 @@ LCK_HOLDINGS_PER_MESSAGE: Final = 128
 LCK_REPORTED_MAX: Final = 262_144
 """Maximum number of free resources that one node reports in one ring. Others wait for the absent nodes."""
 
+LCK_DOUBTS_MAX: Final = 262_144
+"""Maximum number of resources in doubt. Beyond it, all free resources wait for the absent nodes."""
+
 LCK_NUMBERS: Final = 1000
 """Number of fencing tokens reserved with each grant, for use by the fast path in `relocks`."""
 

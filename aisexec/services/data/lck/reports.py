@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from aisexec.services.base.messages import LEVEL_1_13_0
 from aisexec.services.base.service import Context
 from aisexec.services.data.lck.doubts import Doubts
 from aisexec.services.data.lck.limits import LCK_HOLDINGS_PER_MESSAGE, LCK_REPORTED_MAX
@@ -46,7 +47,9 @@ class Reports:
     def on_decision(self, decision: Decision, wanted: Iterable[bytes]) -> None:
         """Report what this decision needs. The table is synchronised, and local clients request `wanted`."""
         claim = decision.claim(Use.LOCKS)
-        self._reports_free = claim is Claim.OWN and self._doubts.are_known(decision)
+        # An older member would not repeat a request that a later merge drops or grants with an old token.
+        all_repeat = self._context.protocol_level >= LEVEL_1_13_0
+        self._reports_free = claim is Claim.OWN and all_repeat and self._doubts.are_known(decision)
         if claim is Claim.EVERYTHING:
             self._doubts.on_clear(decision.lineage)
         elif claim is Claim.OWN:

@@ -88,6 +88,11 @@ def _lck_doubt_sent() -> Patches:
     return [(Doubts, "on_transitional", decide_at_once)]
 
 
+@mutation("lck-doubt-dropped", "a lock that a merge has dropped is free", "lock exclusion")
+def _lck_doubt_dropped() -> Patches:
+    return [(Doubts, "on_merge", lambda self, dropped: None)]
+
+
 @mutation("lck-joins-empty", "a node that joins keeps its own empty table", "lock exclusion")
 def _lck_joins_empty() -> Patches:
     return [(Table, "replace", lambda self, resources: None)]
