@@ -11,6 +11,7 @@ from collections.abc import Callable, Generator
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from aisexec_ipc._cleanup import Finally, complete
+from aisexec_ipc._collector import refuse_if_interrupting
 from aisexec_ipc.connection import Connection
 from aisexec_ipc.deadline import current
 from libais._common.gate import Gate
@@ -105,6 +106,7 @@ class Channel:
 
     def run(self, steps: Steps[T]) -> T:
         """Run an operation, and block while it waits.  Raises OSError if the connection fails."""
+        refuse_if_interrupting()
         wait = None
         try:
             with Finally(self._end, steps):

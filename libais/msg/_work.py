@@ -43,6 +43,7 @@ from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
 from libais._common import send_check
 from libais._common.closing import Closing
+from libais._common.finalizers import cannot_await, safe_in_finalizers
 from libais._common.sa_types import Name, as_bytes, decode, encode, packed_name, to_time
 from libais.errors import (
     FORKED,
@@ -120,6 +121,7 @@ class JobCounts:
     """The jobs that workers on any node hold, including prefetched ones."""
 
 
+@safe_in_finalizers
 @dataclass(frozen=True, slots=True, eq=False)
 class Job:
     """A job that a worker holds.  It stays in its queue until `ack` is called."""
@@ -186,8 +188,11 @@ class Job:
             await queue._arun(queue._begin_keeping(self, block, timeout))
             yield
         finally:
-            with contextlib.suppress(CsException):
-                await queue._arun(queue._end_keeping(self, block, timeout))
+            if cannot_await():
+                self._end_keeping(block, timeout)
+            else:
+                with contextlib.suppress(CsException):
+                    await queue._arun(queue._end_keeping(self, block, timeout))
 
 
 def open_request(

@@ -137,6 +137,7 @@ class Program:
             cluster.leader(f"{name}-leader", b"value"),
             self.locks.exclusive(f"{name}-handle"),
             libais.timeout(PATIENCE),
+            job.keep(),
             lease,
             watch,
             mapping,
@@ -168,6 +169,7 @@ class Program:
             assert cluster.kv.get(f"{name}/written").value == stamp
             assert cluster.kv.get(f"{name}/leased") is None
             assert self.settings["written"] == stamp
+            assert not job._job._queue._kept
             assert not job._job._queue._unsettled
             assert watch.closed
             assert iteration._finalized
