@@ -7,6 +7,7 @@ import errno
 import sys
 import time
 import warnings
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
 from types import GenericAlias, TracebackType
 from typing import TYPE_CHECKING, ClassVar, Self, TypeVar
@@ -107,6 +108,7 @@ class ServiceHandle(ProcessBound, Generic[E]):
         self.retry_for = retry_for
         self._waiting_tasks: dict[asyncio.AbstractEventLoop, dict[asyncio.Future[None], None]] = {}
         """The tasks that wait for an event, in the order of their arrival."""
+        self._abandoned_iterations: deque[Callable[[], None]] = deque()
         self._directory = socket_directory()
         """Further connections of this handle must reach the same daemon."""
         self._connection = self._connect(

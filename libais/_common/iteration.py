@@ -19,6 +19,8 @@ T = TypeVar("T")
 class ServiceIteration(Iterator[T]):
     """An iterator that is finalized when it is exhausted or by a `with` block.
 
+    If the block is in a generator that is abandoned, the handle's next iteration finalizes it instead.
+
     what: the name of the C function that returns the next entry, used in error messages.
     """
 
@@ -26,6 +28,9 @@ class ServiceIteration(Iterator[T]):
         self._handle = handle
         self._what = what
         self._finalized = False
+        while handle._abandoned_iterations:
+            with contextlib.suppress(IndexError, CsException):
+                handle._abandoned_iterations.popleft()()
 
     # --- for the services ----------------------------------------------------------------------
 
@@ -69,7 +74,7 @@ class ServiceIteration(Iterator[T]):
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
         if kind is GeneratorExit:
-            with contextlib.suppress(CsException):  # nobody could catch it
-                self.finalize()
+            # Every `break` drops a generator, also in an event loop and without quorum, so this must not wait.
+            self._handle._abandoned_iterations.append(self.finalize)
         elif not self._handle.closed:
             self.finalize()

@@ -172,6 +172,7 @@ class Program:
             assert not job._job._queue._kept
             assert not job._job._queue._unsettled
             assert watch.closed
+            self.cmap.iteration("totem.").finalize()
             assert iteration._finalized
             assert not self.cmap._tracks
 
