@@ -152,11 +152,12 @@ def cannot_await() -> bool:
     return is_in_finalizer() or asyncio is None or asyncio._get_running_loop() is None
 
 
-def _finish() -> None:
+def finish_postponed() -> None:
+    """Wait briefly until all postponed calls have finished."""
     with deadline.suspended():
         postponed.wait(default_waiter(), lambda _: True)
 
 
 watch_collections()
 after_fork(postponed.on_fork)
-atexit.register(_finish)
+atexit.register(finish_postponed)

@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterator
 from typing import Any, Final
 
+from libais._common.finalizers import finish_postponed
 from libais.connection.held_locks import held_locks
 from libais.connection.kv_background import Background
 from libais.connection.kv_leases import ENDED, Lease
@@ -27,6 +28,7 @@ REREAD_TIMEOUT: Final = 5.0
 def open_sessions() -> list[Session]:
     """Return the connections that the program still uses."""
     gc.collect()  # a cycle would otherwise keep what an earlier test has dropped
+    finish_postponed()  # its finalizers must not write to the next node
     close_unused_sessions()
     return [session for session in all_sessions() if not session.closed]
 
