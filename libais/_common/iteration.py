@@ -74,7 +74,7 @@ class ServiceIteration(Iterator[T]):
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
         if kind is GeneratorExit:
-            # Every `break` drops a generator, also in an event loop and without quorum, so this must not wait.
+            # Every `break` drops a generator, also in an event loop without quorum, so this must not wait.
             self._handle._abandoned_iterations.append(self.finalize)
         elif not self._handle.closed:
             self.finalize()
