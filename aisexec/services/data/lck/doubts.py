@@ -66,7 +66,10 @@ class Doubts:
     def _is_excluded(self, name: bytes) -> bool:
         """Return True if an exclusive holder has stayed, and so cannot have sent its release."""
         resource = self._table.resources.get(name)
-        return bool(resource and resource.exclusive and next(iter(resource.held)).nodeid in self._stayed)
+        if resource is not None:
+            for key in resource.held:  # an exclusive holder is the only one
+                return key[0] in self._stayed and resource.exclusive
+        return False
 
     def are_known(self, decision: Decision) -> bool:
         """Return True if the absent nodes can hold nothing but the resources that are in doubt."""
