@@ -56,9 +56,9 @@ from aisexec_ipc.layouts.votequorum import (
 )
 from aisexec_ipc.structure import NamedTuple
 from aisexec_ipc.waiting import Waiter
+from libais._common.buffers import as_bytes
 from libais._common.handle import ContextHandle
 from libais._common.records import record
-from libais._common.sa_types import as_bytes
 from libais._common.types import Dispatch, RingId
 from libais.errors import InvalidParamError, LibraryError
 

@@ -1,4 +1,4 @@
-"""Splits an outgoing message into buffers and fragments."""
+"""Converts outgoing data to flat buffers, and splits a message into fragments."""
 
 from __future__ import annotations
 
@@ -6,10 +6,24 @@ from collections.abc import Iterator, Sequence
 
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.limits import WRITE_PARTS_MAX
-from libais._common.sa_types import as_bytes
 
 # The request header takes one of the parts.
 PARTS_MAX = WRITE_PARTS_MAX - 1
+
+
+def as_bytes(data: Buffer, what: str) -> memoryview:
+    """Return the bytes of any buffer, in row-major order, for the call `what`.  Raises TypeError.
+
+    Every call must measure and send this result, because `len` of an array counts its items or its rows.
+    A buffer that is not contiguous is copied.
+    """
+    try:
+        view = memoryview(data)
+    except TypeError:
+        raise TypeError(f"{what}: values must be bytes, not {type(data).__name__}") from None
+    if "O" in view.format and "O" in "".join(view.format.split(":")[::2]):  # colons enclose field names
+        raise TypeError(f"{what}: values must be bytes, not an array of Python objects")
+    return view.cast("B") if view.c_contiguous and view.nbytes else memoryview(view.tobytes())
 
 
 def flatten(message: Buffer | Sequence[Buffer]) -> list[Buffer]:

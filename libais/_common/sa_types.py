@@ -1,8 +1,7 @@
-"""Converts names, data and times between Python and the SA Forum's IPC types."""
+"""Converts names and times between Python and the SA Forum's IPC types."""
 
 from __future__ import annotations
 
-from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.sa import TIME_END, SaName, pack_name
 from libais.errors import InvalidParamError
 
@@ -20,21 +19,6 @@ def encode(name: Name) -> bytes:
 def decode(name: bytes) -> str:
     """Decode a name.  Bytes that are not UTF-8 become surrogate escapes."""
     return name.decode("utf-8", "surrogateescape")
-
-
-def as_bytes(data: Buffer, what: str) -> memoryview:
-    """Return the bytes of any buffer, in row-major order, for the call `what`.  Raises TypeError.
-
-    Every call must measure and send this result, because `len` of an array counts its items or its rows.
-    A buffer that is not contiguous is copied.
-    """
-    try:
-        view = memoryview(data)
-    except TypeError:
-        raise TypeError(f"{what}: values must be bytes, not {type(data).__name__}") from None
-    if "O" in view.format and "O" in "".join(view.format.split(":")[::2]):  # colons enclose field names
-        raise TypeError(f"{what}: values must be bytes, not an array of Python objects")
-    return view.cast("B") if view.c_contiguous and view.nbytes else memoryview(view.tobytes())
 
 
 def packed_name(what: str, name: Name) -> SaName:

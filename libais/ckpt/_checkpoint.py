@@ -36,9 +36,10 @@ from aisexec_ipc.layouts.ckpt import (
     unpack_contents,
 )
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from libais._common.buffers import as_bytes
 from libais._common.call_thread import CallThread, awaitable
 from libais._common.closing import Closing
-from libais._common.sa_types import Name, as_bytes, to_time
+from libais._common.sa_types import Name, to_time
 from libais.ckpt._bulk import batches, pack_sections_request
 from libais.ckpt._following import Follower, await_report
 from libais.ckpt._handle import CheckpointHandle

@@ -8,9 +8,10 @@ from itertools import chain, repeat
 from typing import Any, Final, SupportsIndex, TypeVar, overload
 
 from aisexec_ipc.layouts.ckpt import DATA_MAX, SECTION_ID_MAX, STORE_SECTIONS_MAX
+from libais._common.buffers import as_bytes
 from libais._common.call_thread import Assignment, Store, awaitable
 from libais._common.closing import Closing
-from libais._common.sa_types import Name, as_bytes, decode, encode
+from libais._common.sa_types import Name, decode, encode
 from libais.ckpt._bulk import batches
 from libais.ckpt._checkpoint import Checkpoint
 from libais.ckpt._dictionary import Dictionary, listed_keys

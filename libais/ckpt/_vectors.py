@@ -21,7 +21,8 @@ from aisexec_ipc.layouts.ckpt import (
 )
 from aisexec_ipc.limits import WRITE_PARTS_MAX
 from aisexec_ipc.split_message import SplitMessage
-from libais._common.sa_types import as_bytes, encode
+from libais._common.buffers import as_bytes
+from libais._common.sa_types import encode
 from libais.ckpt._types import ReadParts, WriteParts
 from libais.errors import InvalidParamError, LibraryError, NotExistError
 

@@ -54,9 +54,9 @@ from aisexec_ipc.layouts.cmap import (
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.waiting import Waiter
 from libais._common import set_public_module
+from libais._common.buffers import as_bytes
 from libais._common.finalizers import safe_in_finalizers
 from libais._common.handle import ContextHandle
-from libais._common.sa_types import as_bytes
 from libais._common.types import Dispatch
 from libais.cmap._iteration import Iteration
 from libais.cmap._keys import checked_key

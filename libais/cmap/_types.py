@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 from aisexec_ipc.layouts.cmap import NUMBER_FORMATS, TrackEvent, ValueType
 from aisexec_ipc.structure import NamedTuple
+from libais._common.buffers import as_bytes
 from libais._common.misuse import misleading
 from libais._common.records import record
-from libais._common.sa_types import as_bytes
 
 if TYPE_CHECKING:
     from libais.cmap import Track

@@ -29,10 +29,11 @@ from aisexec_ipc.layouts.evt import (
     pack_event_tail,
     pack_filters,
 )
+from libais._common.buffers import as_bytes
 from libais._common.call_thread import CallThread, awaitable
 from libais._common.closing import Closing
 from libais._common.handle import ServiceHandle
-from libais._common.sa_types import as_bytes, encode, to_time
+from libais._common.sa_types import encode, to_time
 from libais.errors import BadHandleError, InvalidParamError, NoResourcesError, TooBigError
 from libais.evt._fetched import EventBuffer
 from libais.evt._types import Pattern, to_filter, to_patterns

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, TypeVar
 from aisexec_ipc.addresses import using_directory
 from aisexec_ipc.waiting import Waiter
 from libais import ckpt
-from libais._common.sa_types import as_bytes
+from libais._common.buffers import as_bytes
 from libais.errors import BadHandleError, CheckpointLostError, ExistError, InvalidParamError
 
 T = TypeVar("T")

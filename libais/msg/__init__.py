@@ -80,8 +80,9 @@ from aisexec_ipc.layouts.sa import name_of
 from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_ipc.waiting import Waiter
 from libais._common import set_public_module, timeouts
+from libais._common.buffers import as_bytes
 from libais._common.listings import Listings
-from libais._common.sa_types import NANOSECONDS, Name, as_bytes, decode, encode, packed_name, to_time
+from libais._common.sa_types import NANOSECONDS, Name, decode, encode, packed_name, to_time
 from libais._common.threads import threaded, threaded_list, threaded_open
 from libais._common.types import Dispatch
 from libais._common.waiting_calls import WaitingHandle

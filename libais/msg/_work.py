@@ -42,9 +42,10 @@ from aisexec_ipc.layouts.sa import TIME_END, name_of
 from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
 from libais._common import send_check
+from libais._common.buffers import as_bytes
 from libais._common.closing import Closing
 from libais._common.finalizers import cannot_await, safe_in_finalizers
-from libais._common.sa_types import Name, as_bytes, decode, encode, packed_name, to_time
+from libais._common.sa_types import Name, decode, encode, packed_name, to_time
 from libais.errors import (
     FORKED,
     BadHandleError,

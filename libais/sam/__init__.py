@@ -28,8 +28,8 @@ from enum import Enum, IntFlag, auto
 from typing import ClassVar, Final
 
 from aisexec_ipc.waiting import original
+from libais._common.buffers import as_bytes
 from libais._common.finalizers import safe_in_finalizers
-from libais._common.sa_types import as_bytes
 from libais.errors import BadHandleError, CsException, InvalidParamError, LibraryError
 from libais.limits import SAM_DATA_MAX
 from libais.sam._executive import Keys, Quorum, State

@@ -23,7 +23,7 @@ OURS = {
     "libais.cmap._keys", "libais.cmap._mapping", "libais.cmap._types", "libais.errors", "libais.limits",
     "libais._common.send_check", "aisexec_ipc._forks", "libais._common.finalizing",
     "libais._common.process_bound", "libais._common.finalizers", "libais._common.background",
-    "aisexec_ipc._collector",
+    "aisexec_ipc._collector", "libais._common.buffers",
     "libais._cmap_types", "libais._types",  # second names of two of these, for pickles
 }  # fmt: skip
 """The project's modules that all three commands need."""
