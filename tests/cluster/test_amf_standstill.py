@@ -56,12 +56,14 @@ with open(sys.argv[1], "a", buffering=1) as notes, ckpt.Handle(retry_for=60) as 
 LOCK = "counter"
 
 SUPERVISED_LOCKER = """
-import sys, time
+import ctypes, signal, sys, time
 import libais
 from libais import sam
 
 handle = sam.Handle(2.0, sam.RecoveryPolicy.RESTART)
 handle.register()
+PR_SET_PDEATHSIG = 1  # The test ends only the supervisor, and the child would wait for another daemon.
+ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, int(signal.SIGKILL))
 with open(sys.argv[1], "a", buffering=1) as notes, libais.connect() as cluster:
     print("started", file=notes)
     handle.start()
@@ -79,6 +81,7 @@ import os, signal, sys
 import libais
 
 with libais.connect() as cluster, cluster.lock(sys.argv[1], timeout=60):
+    cluster.lock("other", timeout=60).close()  # By then, the other nodes have seen the first grant.
     os.kill(int(sys.argv[2]), signal.SIGKILL)
     os._exit(0)
 """
@@ -113,13 +116,14 @@ class Programs:
             lambda: f"further calls: {self._lines()}\n{self.cluster[1].log.text(0)[-3000:]}",
         )
 
-    def survive(self, lose):
+    def survive(self, lose, may_return=lambda: True):
         """Lose node 3 by calling `lose`, check that both programs continue, and start the node again."""
         cluster = self.cluster
         self._wait_for_progress()
         lose()
         lost_at = time.monotonic()
         cluster.wait_formed([1, 2])
+        wait_until(may_return, TIMEOUT, "node 3 has been fenced")
         self._wait_for_progress()
         print(f"{lose.__name__}: both programs have reported again after {time.monotonic() - lost_at:.1f} s")
         log = cluster[1].log.text(0)
@@ -157,7 +161,7 @@ def test_programs_that_take_locks_survive_the_loss_of_an_idle_node_or_a_holder(n
         cluster[3].wait()
 
     losses = [kill_holder, *[cluster[3].kill] * 5] * 2
-    for lose in losses:
-        programs.survive(lose)
-    assert cluster[1].log.text(0).count("Node 3 was lost while holding 1 locks") >= 1
+    for count, lose in enumerate(losses, start=1):
+        programs.survive(lose, lambda count=count: setup != "fencing" or len(fence.off) == count)
+    assert cluster[1].log.text(0).count("Node 3 was lost while holding") == losses.count(kill_holder)
     assert fence.off == (["node3"] * len(losses) if setup == "fencing" else [])
