@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, cast
+from typing import Final
 
 from aisexec.node.sync import Sync
 from aisexec.services.base.service import Service
-from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.core import State
 from aisexec.totem.stack import Totem
 
@@ -29,9 +28,8 @@ class Standstill:
 
     @property
     def is_ring_unsettled(self) -> bool:
-        """True until the ledger has decided on the ring. It waits for the slowest member."""
-        ledger = cast("Ledger | None", self._services.get(Ledger.id))
-        return self._sync.running or (ledger is not None and ledger.decision.is_deciding)
+        """True until all services have decided on the ring. They wait for the slowest member."""
+        return self._sync.running or any(service.is_deciding for service in self._services.values())
 
     def last_at(self, now: float) -> float:
         """Implements `Context.standstill_at`."""

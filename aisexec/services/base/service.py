@@ -398,6 +398,11 @@ class Service:
         """
         return 0.0
 
+    @property
+    def is_deciding(self) -> bool:
+        """True after a ring change until all members have told the service what the new ring may do."""
+        return False
+
     def restore(self) -> None:
         """Read stored state. This may wait for the disk, and precedes `start` of all services."""
 

@@ -114,6 +114,11 @@ class Ledger(Service):
         self._leases.append(is_held)
 
     @property
+    def is_deciding(self) -> bool:
+        """Implements `Service.is_deciding`."""
+        return self.decision.is_deciding
+
+    @property
     def renewing(self) -> Set[int]:
         """The members whose leases an early term is renewing."""
         ring = self.facts.ring
