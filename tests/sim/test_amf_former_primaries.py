@@ -6,11 +6,12 @@ The checker "relay log" judges both with a model of MariaDB's agent.
 import pytest
 
 from aisexec.config.limits import SERVICES_TESTED
+from aisexec.config.types.agents import KnownAgent
+from aisexec.config.types.cluster import Component
 from aisexec.services.failover.amf.admin.status import status_rows
 from aisexec.services.failover.amf.drivers.owed_notifications import OwedNotifications
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.failover.amf.limits import ATTRIBUTES_MAX
-from aisexec.services.failover.amf.runner import former_primaries
 from aisexec.services.failover.amf.runner.unit_tasks import UnitTasks
 from aisexec.services.failover.amf.table import attributes
 from aisexec_tools.sim.services.amf import relay_log
@@ -90,7 +91,7 @@ def test_daemon_restart_during_a_failover(world, end, name, moment, how):
 @pytest.fixture
 def failing_replica(world, monkeypatch):
     """Boot two nodes. One monitor of node2 has then failed."""
-    monkeypatch.setattr(former_primaries, "RELAY_LOG_AGENTS", ("/sim/Database",))
+    monkeypatch.setattr(Component, "original_agent", KnownAgent(has_relay_log=True))
     boot(world, 2)
     world.entries.clear()
     play(world, "fail node2 monitor")

@@ -2,35 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Final
-
 from aisexec.config.amf.building import Builder
 from aisexec.config.amf.grammar import Item
 from aisexec.config.amf.storage import agent_type
+from aisexec.config.types.agents import known_agent
 from aisexec.config.types.cluster import Component
-
-AGENTS: Final[Mapping[str, str]] = {
-    "drbd-attr": "searches Pacemaker's CIB with cibadmin",
-    "azure-events": "reads Pacemaker's operation history",
-    "azure-events-az": "reads Pacemaker's operation history",
-}
-"""The agents that need more of Pacemaker than aisexec's commands provide, and what they need."""
 
 
 def check_agent(item: Item, builder: Builder) -> None:
     """Refuse an agent that needs Pacemaker. Only `aisexec -t` calls this, so the daemon still starts."""
-    if (name := agent_type(item)) in AGENTS:
-        what = f"agent: {name} does not work with aisexec, because it {AGENTS[name]}"
+    name = agent_type(item)
+    agent = known_agent(name)
+    if agent.needs_pacemaker:
+        what = f"agent: {name} does not work with aisexec, because it {agent.needs_pacemaker}"
         builder.problems.error(item.where, what, "remove the step")
-    elif name == "controld":
+    elif agent.fences_by_pacemaker:
         what = "agent: dlm_controld would ask Pacemaker to fence a lost node"
         builder.problems.warning(item.where, what, "write agent = ocf:aisexec:dlm")
 
 
 def check_drbd(item: Item, component: Component, builder: Builder) -> None:
     """Check a step that runs the DRBD agent or mounts a DRBD device."""
-    is_agent, parameters = agent_type(item) == "drbd", dict(component.env)
+    is_agent, parameters = known_agent(agent_type(item)).is_drbd, dict(component.env)
     if is_agent and not component.promotes:
         what = "agent: drbd is never promoted, and does not run on the other node"
         builder.problems.warning(item.where, what, "write standby = all below it")

@@ -12,6 +12,7 @@ from typing import Final
 from aisexec.config.amf.building import Builder
 from aisexec.config.amf.grammar import Block
 from aisexec.config.amf.storage import agent_type
+from aisexec.config.types.agents import known_agent
 
 _SOURCE: Final = re.compile(r"""\bipaddress=["']?([\da-fA-F.:]+)""")
 
@@ -20,7 +21,7 @@ def check_route_sources(root: Block, builder: Builder) -> None:
     """Check the agents of all services, because the address may belong to another service."""
     items = (item for service in root.named("service") for item in service.items)
     for item in items:
-        if agent_type(item) == "IPsrcaddr" and (found := _SOURCE.search(item.value)):
+        if known_agent(agent_type(item)).sets_route_source and (found := _SOURCE.search(item.value)):
             source = found[1].lower()
             components = (component for unit in builder.units for component in unit.components)
             if any(component.address.partition("/")[0] == source for component in components):

@@ -12,6 +12,8 @@ from dataclasses import dataclass, replace
 from enum import Enum, IntEnum
 from typing import Final, NamedTuple
 
+from aisexec.config.types.agents import UNKNOWN_AGENT, KnownAgent, original_agent
+
 DLM_AGENT: Final = "/usr/lib/ocf/resource.d/aisexec/dlm"
 """The name of ocf:aisexec:dlm in commands. It is the same on all nodes, wherever aisexec is installed."""
 
@@ -19,8 +21,6 @@ SHIPPED_SCRIPTS: Final = ("aisexec-follow-primary", "aisexec-pg_ctl")
 """The scripts that an agent's parameter or `prepare` line can name, wherever aisexec is installed."""
 
 NODE_LIST: Final = "OCF_RESKEY_node_list"
-NODE_LIST_AGENTS: Final = ("/heartbeat/pgsql", "/heartbeat/mariadb")
-"""The agents whose parameter `node_list` must name all nodes that have a replica."""
 
 ALL: Final = 0
 """The value that means "no limit" for a number of copies or assignments."""
@@ -328,9 +328,14 @@ class Component:
         )
 
     @property
+    def original_agent(self) -> KnownAgent:
+        """The traits of the component's agent, if its provider is `heartbeat`."""
+        return original_agent(self.instantiate[0]) if self.kind is Kind.AGENT else UNKNOWN_AGENT
+
+    @property
     def takes_node_list(self) -> bool:
         """True if the component is a replica whose agent ignores the nodes that its `node_list` lacks."""
-        return self.promotes and self.instantiate[0].endswith(NODE_LIST_AGENTS)
+        return self.promotes and self.original_agent.takes_node_list
 
     @property
     def is_dlm(self) -> bool:

@@ -13,9 +13,6 @@ from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Cluster, Component, Group, Kind
 
-FILESYSTEM_AGENT: Final = "/heartbeat/Filesystem"
-ZFS_AGENT: Final = "/heartbeat/ZFS"
-
 DISK_REMEDY: Final = (
     "Set self_fence in section amf (with three nodes or a quorum device), or configure a fence device"
     " (two_node needs one)"
@@ -62,14 +59,13 @@ class Source(NamedTuple):
         return device.startswith("/") and not device.startswith("//") and kind.partition(".")[0] != "fuse"
 
 
-def _parameter(component: Component, agent: str, name: str) -> str:
-    is_agent = component.kind is Kind.AGENT and component.instantiate[0].endswith(agent)
-    return dict(component.env).get(f"OCF_RESKEY_{name}", "") if is_agent else ""
+def _parameter(component: Component, name: str) -> str:
+    return dict(component.env).get(f"OCF_RESKEY_{name}", "")
 
 
 def pool_of(component: Component) -> str:
     """Return the pool that a step imports with the ZFS agent, or an empty string."""
-    return _parameter(component, ZFS_AGENT, "pool")
+    return _parameter(component, "pool") if component.original_agent.imports_pool else ""
 
 
 def source_of(component: Component) -> Source:
@@ -78,8 +74,10 @@ def source_of(component: Component) -> Source:
         return Source(*component.mount)
     if pool := pool_of(component):
         return Source(pool, "", "zfs", "")
+    if not component.original_agent.mounts_device:
+        return Source("", "", "", "")
     names = "device", "directory", "fstype", "options"
-    return Source(*(_parameter(component, FILESYSTEM_AGENT, name) for name in names))
+    return Source(*(_parameter(component, name) for name in names))
 
 
 def mount_unit_of(component: Component) -> str:

@@ -18,7 +18,6 @@ from aisexec.config.types.cluster import SHIPPED_SCRIPTS, Cluster, Component, Ki
 from aisexec.config.types.disks import may_be_disk, mount_unit_of, pool_of, source_of
 
 VALIDATE: Final = "validate-all"
-_SYMLINK_AGENT: Final = "/heartbeat/symlink"
 _REJECTIONS: Final = (4, 5, 6)
 """The OCF exit statuses for "insufficient permissions", "not installed" and "not configured".
 
@@ -181,7 +180,7 @@ def _provided_by(step: Component) -> _Earlier:
     is_agent = step.kind is Kind.AGENT
     if not (directory or is_agent):
         return _PROGRAM
-    if is_agent and step.instantiate[0].endswith(_SYMLINK_AGENT):
+    if step.original_agent.creates_link:
         directory = dict(step.env).get("OCF_RESKEY_link", "")
     # An agent may create its runtime directory, and any path that a parameter names.
     possible = [] if source_of(step).directory or not is_agent else ["/run", *dict(step.env).values()]

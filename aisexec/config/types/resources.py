@@ -19,7 +19,6 @@ from aisexec.config.types.disks import device_of, may_be_disk
 _WIRE: Final = struct.Struct("!BIQ")
 KEY_SIZE: Final = _WIRE.size
 
-_ADDRESS_AGENTS: Final = ("/heartbeat/IPaddr", "/heartbeat/IPaddr2")
 _UNIT_TYPES: Final = (
     ".service", ".socket", ".target", ".mount", ".automount", ".swap", ".timer", ".path", ".slice", ".scope",
     ".device",
@@ -107,7 +106,7 @@ def _identify(step: Component) -> tuple[ResourceKind, tuple[str, ...]]:
 def address_of(step: Component) -> str:
     """Return the step's virtual IP, with the zone of a link-local one, or an empty string."""
     text, device = step.address, step.device
-    if step.kind is Kind.AGENT and step.instantiate[0].endswith(_ADDRESS_AGENTS):
+    if step.original_agent.adds_address:
         text, device = (dict(step.env).get(f"OCF_RESKEY_{name}", "") for name in ("ip", "nic"))
     if not text:
         return ""

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
 
+from aisexec.config.types.agents import known_agent
 from aisexec_tools.importing.accounting import Element
 from aisexec_tools.importing.translation import values
 from aisexec_tools.importing.translation.cluster import Cluster
@@ -16,9 +16,6 @@ from aisexec_tools.importing.translation.rules import Rule, read_rule
 from aisexec_tools.importing.translation.settings import claim, parsed
 from aisexec_tools.importing.translation.steps import Primitive
 from aisexec_tools.importing.translation.values import INFINITY, add_scores
-
-PROMOTION_SCORES: Final = {"Stateful": ("10", "5"), "pgsql": ("1000", "100"), "pgsqlms": ("1001", "1000")}
-"""The promotion score that an agent gives its primary, and the highest that it gives a replica."""
 
 Scores = dict[str, int]
 
@@ -114,8 +111,8 @@ class Locations:
     ) -> None:
         """Convert a rule that selects the node whose promotion score is that of the primary."""
         primary = self._resources.by_name.get(name.removeprefix("master-"))
-        known = PROMOTION_SCORES.get(primary.primitives[0].type) if primary and primary.primitives else None
-        passes = [rule.holds({name: value}) == (score > 0) for value in (*(known or ()), "0")]
+        known = known_agent(primary.primitives[0].type).usual_scores if primary and primary.primitives else ()
+        passes = [rule.holds({name: value}) == (score > 0) for value in (*known, "0")]
         if (
             primary is None
             or not primary.resource.is_promotable

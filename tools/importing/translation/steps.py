@@ -11,7 +11,7 @@ from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from aisexec.config.amf.pacemaker_only import AGENTS
+from aisexec.config.types.agents import KNOWN_AGENTS
 from aisexec_tools.importing.accounting import Element, Outcome
 from aisexec_tools.importing.translation import values
 from aisexec_tools.importing.translation.cluster import Cluster
@@ -20,7 +20,8 @@ from aisexec_tools.importing.translation.settings import Option, Setting, Settin
 
 NEED_PACEMAKER: Final = frozenset(
     {
-        *AGENTS, "remote", "ClusterMon", "SysInfo", "SystemHealth", "HealthCPU", "HealthIOWait",
+        *(name for name, agent in KNOWN_AGENTS.items() if agent.needs_pacemaker),
+        "remote", "ClusterMon", "SysInfo", "SystemHealth", "HealthCPU", "HealthIOWait",
         "HealthSMART", "attribute", "ifspeed", "pingd", "diskd", "NodeUtilization", "o2cb",
     }
 )  # fmt: skip

@@ -24,7 +24,6 @@ from aisexec.config.types.cluster import (
     Times,
     Unit,
 )
-from aisexec.config.types.disks import FILESYSTEM_AGENT
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.config.types.wrappers import KILL_UNIT, PING
 from aisexec_tools.sim.cluster.software import FAILING_CHECK, RUN_CONTAINER, SA_AWARE_COMMAND, STOP_CONTAINER
@@ -133,7 +132,7 @@ FILES = "files"
 DISK_KEY = "sim.disk"
 """The key whose value selects one of DISK_STEPS."""
 
-FILESYSTEM = f"{OCF_ROOT}/resource.d{FILESYSTEM_AGENT}"
+FILESYSTEM = f"{OCF_ROOT}/resource.d/heartbeat/Filesystem"
 DISK_STEPS = {
     "mount": Component("disk", Kind.MOUNT, mount=("/dev/disk", "/data", "", ""), times=Times(terminate=0.5)),
     "agent": Component(

@@ -24,9 +24,6 @@ from aisexec.services.failover.amf.table.promotions import possible_primaries
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.state import has_single_active
 
-RELAY_LOG_AGENTS: Final = ("/heartbeat/mariadb",)
-"""A replica's monitor can fail because its primary has crashed, and its restart discards the relay log."""
-
 PRIMARY_END_TIME: Final = 10.0
 """Seconds for a crashed primary's monitor, demotion and stop."""
 
@@ -88,7 +85,7 @@ class FormerPrimaries:
     def on_check_failed(self, component: Component, result: Ran) -> None:
         """Delay the recovery of a running replica that may have noticed its primary's crash first."""
         unit = self._unit
-        has_relay_log = component.promotes and component.instantiate[0].endswith(RELAY_LOG_AGENTS)
+        has_relay_log = component.promotes and component.original_agent.has_relay_log
         is_running = result.status == ocf.GENERIC_ERROR and not result.timed_out
         if has_relay_log and is_running and self._has_started_replica and component.name in unit.env.faults:
             unit.env.faults[component.name] = unit.env.faults[component.name]._replace(needs_recheck=True)
