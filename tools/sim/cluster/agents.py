@@ -12,6 +12,9 @@ from aisexec_tools.sim.guard.processes import Process
 RESOURCES: Final = "/resource.d/"
 """A substring of the path of every agent."""
 
+ELECTING: Final = "mariadb"
+"""The name of the agent that sets no score by itself, but holds an election."""
+
 INTERVAL: Final = "OCF_RESKEY_CRM_meta_interval"
 
 ACTED: Final = "acted"
@@ -93,10 +96,11 @@ class SimulatedAgents:
         if kernel.fault_time("ill", component) or kernel.fault_time(f"bad {action}", component):
             return FAILED, ""
         given = {name: env.get(name) for name in (RELOADABLE, FIXED)}
+        sets_score = env.get("OCF_RESOURCE_TYPE") != ELECTING
         if action == "monitor":
             if runs and env.get(INTERVAL) != "0" and self._parameters.get(component, given) != given:
                 self._record(OLD_PARAMETERS, component)
-            if runs and env.get(INTERVAL) == "0":
+            if runs and env.get(INTERVAL) == "0" and sets_score:
                 self._launch(component)  # real agents restore their score when they are probed
             return (PROMOTED if component in self._promoted else RUNS if runs else DOES_NOT_RUN), ""
         if action == "start":
@@ -104,7 +108,8 @@ class SimulatedAgents:
             self._parameters[component] = given
             if not runs:
                 kernel.start_workload(component, component)
-                self._launch(component)
+                if sets_score:
+                    self._launch(component)
                 self._follow(component, listed_nodes(env, "master"))
         elif notification == "post-promote":
             self._follow(component, listed_nodes(env, "promote"))

@@ -176,6 +176,11 @@ class Network(Agenda):
         """Return a node's simulated guard."""
         return self.nodes[nodeid].guard
 
+    def is_cut(self, one: int, other: int) -> bool:
+        """Return True if a fault drops all frames between two nodes, in at least one direction."""
+        cuts = (fault for fault in self.faults if fault.loss >= 1)
+        return any(fault.concerns(one, other) or fault.concerns(other, one) for fault in cuts)
+
     def unicast(self, source: int, target: int, frame: bytes) -> None:
         """Send a frame to one node. Faults do not affect a node's frames to itself."""
         if target == source:

@@ -40,6 +40,7 @@ from aisexec_tools.sim.cluster._virtual import Virtual, VirtualTransport
 from aisexec_tools.sim.cluster.clients import Clients
 from aisexec_tools.sim.cluster.config_files import ConfigFiles
 from aisexec_tools.sim.cluster.disk import Disk
+from aisexec_tools.sim.cluster.electing_agent import ElectingAgent
 from aisexec_tools.sim.cluster.history import (
     Ended,
     Incarnation,
@@ -146,6 +147,7 @@ class Node:
         self._clock = self._offset, self._rate = clock
         self.machine = SimulatedMachine(nodeid, self._offset)
         self.machine.programs = self.guard = SimulatedPrograms(self)
+        self.electing = ElectingAgent(self)
         self.disk = self._new_disk()
         self._watchdog = SimulatedWatchdog(lambda *timer: world.later(*timer), self._reset)
         self.has_watchdog = True

@@ -30,12 +30,20 @@ _LINES: Final = {
     "data": "agent = ocf:sim:Database {spelling}",
 }
 
+_ELECTED: Final = {
+    "data4": "port=4 writer=1",
+    "data4:1": "port=4 writer=1 config=other",
+    "data5": "port=5",
+    "data6": "port=6 empty=1",
+}
+"""The data of the electing agent: with a writer, without one, and of fresh servers."""
+
 STEPS: Final = {
     f"{kind}{number}" + f":{place}" * bool(place): spelling.replace("#", number)
     for kind, spellings in _SPELLINGS.items()
     for number in "123"
     for place, spelling in enumerate(spellings)
-}
+} | _ELECTED
 """How amf.conf spells the resource of each step."""
 
 RESOURCES: Final = tuple(step for step in STEPS if ":" not in step and not step.startswith("data"))
@@ -53,6 +61,8 @@ def kind_of(step: str) -> str:
 def lines_of(step: str) -> list[str]:
     """Return the lines of a step in amf.conf."""
     line = _LINES[kind_of(step)].format(spelling=STEPS[step], resource=resource_of(step))
+    if step in _ELECTED:
+        line = f"agent = ocf:heartbeat:mariadb {STEPS[step]}"
     if kind_of(step) == "data":
         return [line, "standby = all"]
     return [line] if kind_of(step) in ("ip", "disk") else [line, f"stop = {STOP_TIMEOUT}s"]
