@@ -102,12 +102,25 @@ class AttributeRequests:
         if key.persistent:
             self.persist()
         is_own = sender == self._context.nodeid
+        if isinstance(message, SetAttribute) and key.nodeid == self._context.nodeid and not key.persistent:
+            self._follow_table(key, is_own_write=is_own)
         if is_own and isinstance(message, SetAttribute) and message.request in self._pending:
             client = self._pending.pop(message.request)
             if key.nodeid == sender:
                 self._respond(client, CsError.OK)
             else:
                 self._delivered.add(client)
+
+    def _follow_table(self, key: AttributeKey, *, is_own_write: bool) -> None:
+        """Forget a value of this node that another node has deleted, or the next ring would restore it.
+
+        MariaDB's agent deletes all nodes' GTIDs at a promotion, and would compare the old ones at a failover.
+        """
+        known = self._status.table.attributes.get(key)
+        if known is None and not is_own_write:
+            self._own.pop(key, None)
+        elif known is not None and is_own_write:
+            self._own.setdefault(key, known)  # the deletion came while this write was in flight
 
     def acknowledge(self) -> None:
         """Answer the delivered writes once the stored replica records list no lost replica as current.
