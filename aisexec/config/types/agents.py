@@ -18,6 +18,8 @@ class KnownAgent(NamedTuple):
     """True if the agent's parameter `node_list` must name all nodes that have a replica."""
     has_relay_log: bool = False
     """True if a replica's monitor can fail because of its primary's crash, and a restart discards writes."""
+    elects_by_gtid: bool = False
+    """True if the agent scores only the replica with the highest GTID, and only while none has a score."""
     usual_scores: tuple[str, ...] = ()
     """The promotion score that the agent gives its primary, and the highest that it gives a replica."""
     provides_storage: bool = False
@@ -49,7 +51,7 @@ _PLAIN_STORAGE: Final = (
 )  # fmt: skip
 
 KNOWN_AGENTS: Final[Mapping[str, KnownAgent]] = {
-    "mariadb": KnownAgent(takes_node_list=True, has_relay_log=True),
+    "mariadb": KnownAgent(takes_node_list=True, has_relay_log=True, elects_by_gtid=True),
     "pgsql": KnownAgent(takes_node_list=True, usual_scores=("1000", "100")),
     "pgsqlms": KnownAgent(usual_scores=("1001", "1000")),
     "Stateful": KnownAgent(usual_scores=("10", "5")),

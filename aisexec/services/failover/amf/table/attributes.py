@@ -69,6 +69,11 @@ class Attributes(dict[AttributeKey, Attribute]):
             self[key] = Attribute(value, time if known is None else max(time, known.time + 1))
         return True
 
+    def withdraw(self, key: AttributeKey) -> None:
+        """Delete an attribute, and leave a tombstone so that its node does not restore it in a new ring."""
+        if self.value(key) is not None:
+            self[key] = Attribute(None, self[key].time + 1)
+
     def value(self, key: AttributeKey) -> str | None:
         """Return the value of an attribute, or None if it is not set."""
         return self[key].value if key in self else None

@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.table.demotions import (
     waits_for_replica,
 )
 from aisexec.services.failover.amf.table.dependencies import is_active
+from aisexec.services.failover.amf.table.elections import correct_scores
 from aisexec.services.failover.amf.table.fitness import shortfalls
 from aisexec.services.failover.amf.table.preferences import Move, Reason, apply_decision, decide
 from aisexec.services.failover.amf.table.records import (
@@ -55,6 +56,7 @@ def _schedule_group(table: Table, group: Group) -> None:
         # Requeue this group, because the groups that it must give way to have to be placed first.
         table.dirty_groups[group.number] = None
         return
+    correct_scores(table, group)
     units = candidates(table, group)
     before = {number: table.plan[number] for number in group.instances}
     if group.adjusts and group.number not in table.maintained and table.is_confirmed(group):
@@ -68,6 +70,7 @@ def _schedule_group(table: Table, group: Group) -> None:
     for number in group.instances:
         table.plan[number] = plan.get(number, {})
         _issue_next(table, group, number, decision.move)
+    correct_scores(table, group)  # a primary may have been chosen just now
     if group.needs and is_active(group, table.assignments):
         # A dependency's plan decides whether the rest of the chain keeps running.
         table.dirty_groups.update(dict.fromkeys(table.ties.dependents.get(group.number, ())))

@@ -1,0 +1,110 @@
+"""Corrects the scores of an agent that elects its primary by GTID, as `mariadb` does.
+
+That agent compares the GTIDs only while no node has a score, and does not know which replicas are stale. So
+a score on any node but the primary's either blocks the service, or decides the next failover in advance. See
+docs/internals/replicas.md.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.base.messages import LEVEL_1_13_0
+from aisexec.services.failover.amf.names import resource_name
+from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX, AttributeKey, parse_score
+from aisexec.services.failover.amf.table.fitness import Choice
+from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, STOP_ANNOUNCED
+from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec.services.failover.amf.table.state import Table
+
+GTID_SUFFIX: Final = "-gtid"
+"""The suffix that turns a resource's name into the name of the attribute in which the agent publishes."""
+
+PLACEHOLDER_SCORE: Final = "1"
+"""The score that the table gives a primary which has none. The agent itself gives 100."""
+
+
+def elects_by_gtid(table: Table, group: Group) -> bool:
+    """Return True if the group has one primary, which its agent elects by comparing GTIDs."""
+    replica = table.cluster.units[group.units[0]].replica if group.units else None
+    return replica is not None and replica.original_agent.elects_by_gtid and table.guards_replicas(group)
+
+
+def _may_correct(table: Table, group: Group) -> bool:
+    return table.protocol_level >= LEVEL_1_13_0 and elects_by_gtid(table, group)
+
+
+def _key(unit: Unit, prefix: str = "", suffix: str = "") -> AttributeKey:
+    assert unit.replica is not None
+    return AttributeKey(unit.nodeid, prefix + resource_name(unit.replica.name) + suffix)
+
+
+def published_gtid(table: Table, unit: Unit) -> str | None:
+    """Return the GTID that a unit's replica has published since the last promotion, if any."""
+    return table.attributes.value(_key(unit, suffix=GTID_SUFFIX))
+
+
+def _passed_over(table: Table, group: Group) -> list[Unit]:
+    """Return the current replicas if there is no primary, and the agent has scored only stale ones."""
+    if any(map(table.may_be_active, group.units)):
+        return []
+    units = [table.cluster.units[number] for number in group.units]
+    current = [unit for unit in units if table.data_state(group, unit.nodeid) is DataState.CURRENT]
+    scored = {unit.number for unit in units if table.score(unit) is not None}
+    return current if scored and scored.isdisjoint(unit.number for unit in current) else []
+
+
+def by_election(table: Table, group: Group, choice: Choice) -> Choice:
+    """Offer the last primary in place of a stale choice, if all current replicas have the same GTID."""
+    if choice.scores or not _may_correct(table, group):
+        return choice
+    gtids = {unit.number: published_gtid(table, unit) for unit in _passed_over(table, group)}
+    last = table.ties.units.get((group.number, table.replica_record(group).primary))
+    if last is None or gtids.get(last.number) is None or len(set(gtids.values())) != 1:
+        return choice
+    return choice._replace(scores={last.number: 0}) if _is_promotable(table, last) else choice
+
+
+def _awaits_gtid(table: Table, group: Group) -> bool:
+    """Return True if the score of a stale replica keeps a current one from publishing its GTID."""
+    for unit in _passed_over(table, group):
+        runs_or_starts = any(has.role is STANDBY for has in table.unit_assignments[unit.number].values())
+        if runs_or_starts and unit.nodeid in table.present and published_gtid(table, unit) is None:
+            return True
+    return False
+
+
+def _is_promotable(table: Table, unit: Unit) -> bool:
+    """Return True if a current replica lacks only a score for its promotion."""
+    assignments = table.unit_assignments[unit.number].values()
+    is_standby = any(has.role is STANDBY and has.done for has in assignments)
+    if not is_standby or table.units[unit.number].presence in STOP_ANNOUNCED:
+        return False
+    return not (table.is_barred_by_agent(unit) or table.lacks_disk_for_promotion(unit))
+
+
+def correct_scores(table: Table, group: Group) -> None:
+    """Leave the only score to the unit that is assigned ACTIVE, and no GTID to the next election.
+
+    A primary lacks the agent's score if the cluster or an operator has chosen it, and after a restart of its
+    daemon. Its placeholder keeps the replicas from electing until it has ceased to be a primary.
+
+    Without a primary, let the agent elect again if it has chosen a stale replica too early.
+    """
+    if not _may_correct(table, group):
+        return
+    attributes = table.attributes
+    primaries = {number for number, has in table.assignments_of(group) if has.role is ACTIVE}
+    are_scores_void = bool(primaries) or _awaits_gtid(table, group)
+    for unit in (table.cluster.units[number] for number in group.units):
+        key = _key(unit, prefix=SCORE_PREFIX)
+        score = attributes.value(key)
+        if unit.number in primaries and score is None and not table.is_barred_by_agent(unit):
+            attributes.put(key, PLACEHOLDER_SCORE, 0)
+        is_void = are_scores_void or score == PLACEHOLDER_SCORE
+        # The agent writes no negative score, so that one is an operator's.
+        if is_void and parse_score(score or "") >= 0 and not table.may_be_active(unit.number):
+            attributes.withdraw(key)
+        if table.actives(group.instances[0]):
+            attributes.withdraw(_key(unit, suffix=GTID_SUFFIX))

@@ -1,0 +1,147 @@
+"""The cluster beside an agent that elects its primary by GTID, as `ocf:heartbeat:mariadb` does."""
+
+import pytest
+
+from aisexec.services.base.messages import OLDEST_LEVEL
+from aisexec.services.failover.amf.engine import Amf
+from aisexec.services.failover.amf.table import events
+from aisexec_tools.sim.cluster.electing_agent import AGENT
+from tests.golden.failover.script import perform
+from tests.golden.failover.world import World
+
+pytestmark = pytest.mark.tier("ci")
+
+
+@pytest.fixture
+def world():
+    world = World()
+    with world.recording():
+        yield world
+
+
+@pytest.fixture
+def previous_level(monkeypatch):
+    usual = events.on_protocol_level
+    monkeypatch.setattr(events, "on_protocol_level", lambda table, _: usual(table, OLDEST_LEVEL))
+
+
+def play(world, *commands):
+    for command in commands:
+        perform(world, command)
+
+
+def boot(world, count, agent=AGENT):
+    play(world, f"service db: agent = {agent}; standby = all", f"nodes {count}", "ready")
+
+
+def database(world, name):
+    return world.node(name).electing.database()
+
+
+def primaries(world):
+    return [node.name for node in world.agents if database(world, node.name).is_primary]
+
+
+def table_of(world):
+    return next(node for node in world.agents if node.serving).executive.services[Amf.id].table
+
+
+def nodes_with(world, part):
+    """Return the nodes that have an attribute with this text in its name."""
+    attributes = table_of(world).attributes
+    return sorted(f"node{key.nodeid}" for key in attributes if part in key.name and attributes.value(key))
+
+
+def power_cycle(world):
+    names = [node.name for node in world.agents]
+    play(world, *(f"power-off {node.name}" for node in world.agents if node.powered), "run 1")
+    play(world, *(f"power-on {name}" for name in names), "settle", "settle")
+
+
+def make_first_node_stale(world, count, agent=AGENT):
+    """Let node2 take over. All nodes have the same rows, so the agent's next choice is node1."""
+    boot(world, count, agent)
+    play(world, "shut-down node1", "settle", "settle")
+    assert primaries(world) == ["node2"]
+
+
+def test_last_primary_is_promoted_after_an_orderly_shutdown(world):
+    make_first_node_stale(world, 2)
+    play(world, "shut-down node2", "settle")
+    power_cycle(world)
+    assert primaries(world) == nodes_with(world, "master-") == ["node2"]
+    play(world, "power-off node2", "settle", "settle")
+    assert primaries(world) == ["node1"]
+
+
+def test_failover_after_the_promotion_of_the_last_primary_compares_gtids(world):
+    make_first_node_stale(world, 3)
+    power_cycle(world)
+    assert primaries(world) == nodes_with(world, "master-") == ["node2"]
+    database(world, "node1").source = ""
+    database(world, "node2").write()
+    play(world, "power-off node2", "settle", "settle")
+    assert primaries(world) == ["node3"]
+
+
+def test_last_primary_waits_if_a_current_replica_has_another_gtid(world):
+    make_first_node_stale(world, 3)
+    database(world, "node2").write()
+    database(world, "node1").rows = list(database(world, "node3").rows)
+    database(world, "node3").source = ""
+    database(world, "node2").rows.pop()
+    power_cycle(world)
+    assert (primaries(world), nodes_with(world, "master-")) == ([], ["node1"])
+    play(world, "aisctl service promote db node3 --accept-data-loss", "settle", "settle")
+    assert primaries(world) == nodes_with(world, "master-") == ["node3"]
+
+
+def test_no_other_replica_replaces_an_absent_last_primary(world):
+    make_first_node_stale(world, 3)
+    play(world, "power-on node1", "settle")
+    play(world, "aisctl node standby node1", "settle", "power-off node2", "settle")
+    play(world, "aisctl node unstandby node1", "settle", "settle")
+    assert primaries(world) == []
+    play(world, "power-on node2", "settle", "settle")
+    assert primaries(world) == ["node2"]
+
+
+def test_last_primary_that_has_lost_its_data_is_not_promoted(world):
+    make_first_node_stale(world, 2)
+    database(world, "node2").rows = []
+    power_cycle(world)
+    assert primaries(world) == []
+
+
+def test_last_primary_waits_beside_the_previous_release(world, previous_level):
+    make_first_node_stale(world, 2)
+    power_cycle(world)
+    assert (primaries(world), nodes_with(world, "master-")) == ([], ["node1"])
+
+
+def test_missing_score_of_another_agent_is_not_overridden(world):
+    boot(world, 2, "ocf:sim:Database")
+    play(world, "shut-down node1", "settle", "score node2 none")
+    power_cycle(world)
+    assert (nodes_with(world, "master-"), table_of(world).actives(0)) == (["node1"], [])
+
+
+@pytest.mark.parametrize("count", [2, 3])
+def test_replicas_do_not_elect_after_a_restart_of_the_primarys_daemon(world, count):
+    boot(world, count)
+    play(world, "restart-daemon node1", "settle", "settle")
+    assert primaries(world) == nodes_with(world, "master-") == ["node1"]
+    assert nodes_with(world, "-gtid") == []
+    if count == 3:
+        database(world, "node2").source = ""
+    database(world, "node1").write()
+    play(world, "power-off node1", "settle", "settle")
+    assert primaries(world) == [f"node{count}"]
+
+
+@pytest.mark.parametrize("end", ["crash node1 db", "aisctl node standby node1", "aisctl service restart db"])
+def test_placeholder_ends_with_the_primary(world, end):
+    boot(world, 2)
+    play(world, "restart-daemon node1", "settle", end, "settle", "settle")
+    assert len(primaries(world)) == 1
+    assert nodes_with(world, "master-") == primaries(world)
