@@ -145,3 +145,31 @@ def test_placeholder_ends_with_the_primary(world, end):
     play(world, "restart-daemon node1", "settle", end, "settle", "settle")
     assert len(primaries(world)) == 1
     assert nodes_with(world, "master-") == primaries(world)
+
+
+def aisctl(world, line):
+    return world.terminal.run(world.node("node2"), "aisctl", *line.split())
+
+
+@pytest.mark.parametrize("absence", ["aisctl node standby node3", "shut-down node3"])
+def test_standby_of_the_primary_is_refused_while_too_few_replicas_would_elect(world, absence):
+    boot(world, 3)
+    play(world, absence, "settle")
+    refused = aisctl(world, "node standby node1")
+    assert refused.status == 1
+    assert "the agent needs 2 running replicas to elect, and has 1" in " ".join(refused.errors.split())
+    assert "aisctl service stop db" in refused.errors
+    assert primaries(world) == ["node1"]
+    assert aisctl(world, "service stop db").status == aisctl(world, "node standby node1").status == 0
+
+
+@pytest.mark.parametrize(
+    ("count", "nodes", "successors"),
+    [(2, "1", ["node2"]), (3, "1", ["node2"]), (2, "21", []), (3, "321", [])],
+)
+def test_standby_is_accepted_with_enough_replicas_or_none(world, count, nodes, successors):
+    boot(world, count)
+    for number in nodes:
+        assert aisctl(world, f"node standby node{number}").status == 0
+        play(world, "settle")
+    assert primaries(world) == successors

@@ -1,12 +1,14 @@
-"""Refuses an operator's move if the service follows a `leader_check`, or if a `takeover_check` fails."""
+"""Refuses an operator's move if the service has a leader of its own, or would find no successor."""
 
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Group
 from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.names import EntityRef, units_of
+from aisexec.services.failover.amf.table.elections import election_problem, electors, elects_by_gtid
 from aisexec.services.failover.amf.table.forecast import plan_without
 from aisexec.services.failover.amf.table.records import ACTIVE
+from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.role_checks import takeover_doubt
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
@@ -24,13 +26,15 @@ def tie_to_leader(table: Table, own: Group) -> str:
 
 
 def danger_of_leaving(table: Table, target: EntityRef) -> str:
-    """Return why locking a node or a unit would leave a service to a node whose takeover check fails."""
+    """Return why locking a node or a unit would leave a service to nodes that cannot take it over."""
     if target.entity not in (Entity.NODE, Entity.UNIT):
         return ""
     cluster = table.cluster
     units = (cluster.units[number] for number in units_of(cluster, target))
     locked = {unit.group: unit.nodeid for unit in units if unit.nodeid in table.present}
     for group in cluster.groups:
+        if group.number in locked and (problem := _too_few_electors(table, group, locked[group.number])):
+            return f"no replica of {group.label} would be promoted ({problem}); {_accept_outage(group)}"
         if not group.takeover_check:
             continue
         family = sorted(_with_colocated(table, group), key=lambda other: table.ties.order[other.number])
@@ -43,9 +47,23 @@ def danger_of_leaving(table: Table, target: EntityRef) -> str:
             unit = cluster.units[number]
             is_usable = unit.nodeid not in nodes and not any(table.own_obstacles(unit))
             if is_usable and (doubt := takeover_doubt(table, unit)):
-                stop = Advice.of(aisctl("service", "stop", group.label, purpose="to accept an outage"))
-                return f"{unit.label} cannot take {group.label} over now ({doubt}); {stop.clause}"
+                return f"{unit.label} cannot take {group.label} over now ({doubt}); {_accept_outage(group)}"
     return ""
+
+
+def _too_few_electors(table: Table, group: Group, nodeid: int) -> str:
+    """Return why the current replicas that run beside a node's primary would not elect its successor.
+
+    Without such a replica, the outage is no surprise, and the command only warns as for any other service.
+    """
+    if not elects_by_gtid(table, group) or not table.occupies(group, nodeid):
+        return ""
+    states = (table.data_state(group, unit.nodeid) for unit in electors(table, group))
+    return election_problem(table, group) if DataState.CURRENT in states else ""
+
+
+def _accept_outage(group: Group) -> str:
+    return Advice.of(aisctl("service", "stop", group.label, purpose="to accept an outage")).clause
 
 
 def _with_colocated(table: Table, group: Group) -> list[Group]:

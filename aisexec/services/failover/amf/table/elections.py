@@ -7,6 +7,7 @@ docs/internals/replicas.md.
 
 from __future__ import annotations
 
+from collections.abc import Set
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
@@ -45,6 +46,29 @@ def published_gtid(table: Table, unit: Unit) -> str | None:
     return table.attributes.value(_key(unit, suffix=GTID_SUFFIX))
 
 
+def electors(table: Table, group: Group) -> list[Unit]:
+    """Return the running replicas that would publish a GTID without the primary. Stale ones do so too."""
+    units = (table.cluster.units[number] for number in group.units)
+    return [unit for unit in units if _runs_as_standby(table, unit) and not any(table.own_obstacles(unit))]
+
+
+def election_problem(table: Table, group: Group, lost: Set[int] = frozenset()) -> str:
+    """Return why the agent would elect no successor, if the `lost` nodes go with the primary, or else "".
+
+    The agent needs all of its `clone_max` copies but one, because any one replica may have a write that the
+    others lack. A smaller `clone_max` would make it elect, and could lose that write.
+    """
+    needed = min(group.standby, len(group.units) - 1)
+    count = sum(unit.nodeid not in lost for unit in electors(table, group))
+    return f"the agent needs {needed} running replicas to elect, and has {count}" if count < needed else ""
+
+
+def _runs_as_standby(table: Table, unit: Unit) -> bool:
+    assignments = table.unit_assignments[unit.number].values()
+    is_standby = any(has.role is STANDBY and has.done for has in assignments)
+    return is_standby and table.units[unit.number].presence not in STOP_ANNOUNCED
+
+
 def _passed_over(table: Table, group: Group) -> list[Unit]:
     """Return the current replicas if there is no primary, and the agent has scored only stale ones."""
     if any(map(table.may_be_active, group.units)):
@@ -77,11 +101,8 @@ def _awaits_gtid(table: Table, group: Group) -> bool:
 
 def _is_promotable(table: Table, unit: Unit) -> bool:
     """Return True if a current replica lacks only a score for its promotion."""
-    assignments = table.unit_assignments[unit.number].values()
-    is_standby = any(has.role is STANDBY and has.done for has in assignments)
-    if not is_standby or table.units[unit.number].presence in STOP_ANNOUNCED:
-        return False
-    return not (table.is_barred_by_agent(unit) or table.lacks_disk_for_promotion(unit))
+    is_barred = table.is_barred_by_agent(unit) or table.lacks_disk_for_promotion(unit)
+    return _runs_as_standby(table, unit) and not is_barred
 
 
 def correct_scores(table: Table, group: Group) -> None:
