@@ -90,25 +90,26 @@ def test_daemon_restart_during_a_failover(world, end, name, moment, how):
 
 @pytest.fixture
 def failing_replica(world, monkeypatch):
-    """Boot two nodes. One monitor of node2 has then failed."""
+    """Boot two nodes. One monitor of node2 has then failed, and so will the next."""
     monkeypatch.setattr(Component, "original_agent", KnownAgent(has_relay_log=True))
     boot(world, 2)
     world.entries.clear()
-    play(world, "fail node2 monitor")
-    assert world.site.wait(60.0, lambda: not world.agents[world.node("node2")].failures)
+    play(world, "fail node2 monitor 1 2")
+    assert world.site.wait(60.0, lambda: any("monitor returns 1" in entry.text for entry in world.entries))
 
 
 @pytest.mark.usefixtures("failing_replica")
 @pytest.mark.parametrize("end", ["loss", "crash"])
 def test_replica_that_notices_the_end_of_its_primary_first_keeps_its_relay_log(world, end):
-    play(world, "run 1", ENDS[end], "until node2 post-demote", "settle")
+    play(world, "run 1", ENDS[end], "until node2 post-demote")
+    play(world, "fail node2 monitor 1 0", "settle")  # the monitor passes once the replication has ended
     assert "stop" not in calls(world, "node2")
     assert "promote" in calls(world, "node2")
 
 
 @pytest.mark.usefixtures("failing_replica")
 def test_replica_that_fails_beside_a_sound_primary_is_restarted(world):
-    play(world, "fail node2 monitor", "run 5")
+    play(world, "run 5")
     assert "stop" not in calls(world, "node2")
     play(world, "until node2 stop")
     assert "post-demote" not in calls(world, "node2")

@@ -45,7 +45,7 @@ class RecordingAgent:
         self.seconds = {}
         """The duration of each slow action."""
         self.failures = {}
-        """The exit status of the next call of each action that is to fail."""
+        """The exit statuses of the next calls of each action that is to fail."""
         self.running = []
         """The names of the actions that are in progress."""
         self._has_new_role = False
@@ -97,8 +97,8 @@ class RecordingAgent:
                 self._note(Phase.RESULT, f"{text} {result}", self._node.name)
 
         def finish():
-            if action in self.failures:
-                process.exit(self.failures.pop(action))
+            if self.failures.get(action):
+                process.exit(self.failures[action].pop())
             else:
                 program(process)
 

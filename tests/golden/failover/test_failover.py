@@ -6,14 +6,35 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from tests.conftest import variant
 from tests.golden.failover.script import HERE, perform, play_into, scripts
 from tests.golden.failover.verbs import VERBS
 from tests.golden.failover.world import World
 
 pytestmark = pytest.mark.tier("ci")
 
+IN_TIER_TEST = {
+    "chain_restarts": "a node stops a chain of its own services from the end",
+    "chain_stops": "a chain across nodes stops from its end",
+    "changed_during_promotion": "a changed step stops the replica after the demotion",
+    "daemon_killed_in_promote": "the guard knows of a promotion before it begins",
+    "daemons_restart_before_change": "a restarted daemon knows that an outdated step is the primary",
+    "demote_fails": "post-demote waits for the stop of a primary that was not demoted",
+    "dependency_lost": "a failed dependency makes a stop urgent",
+    "dependency_of_replicas": "a dependency stops after the replica on its node",
+    "mariadb_replica_fails_first": "a failed MariaDB replica is not restarted before post-demote",
+    "post_promote_fails": "a failed post-promote is repeated",
+    "second_primary": "no post-demote detaches a replica from another primary",
+    "with_primary": "a primary is demoted after its dependents have stopped",
+}
+"""The scripts of `make test`, each with the rule whose removal changes its output."""
 
-@pytest.mark.parametrize("path", scripts(), ids=lambda path: path.stem)
+
+def cases():
+    return [variant(path, tier="test") if path.stem in IN_TIER_TEST else path for path in scripts()]
+
+
+@pytest.mark.parametrize("path", cases(), ids=lambda path: path.stem)
 def test_script(path):
     parts = []
     play_into(parts, path)
@@ -23,6 +44,10 @@ def test_script(path):
     )
     changes = "\n".join(diff)
     assert not changes, f"{changes}\n\nIf that is right: python -m tests.golden --rewrite {path}"
+
+
+def test_scripts_of_tier_test_exist():
+    assert IN_TIER_TEST.keys() <= {path.stem for path in scripts()}
 
 
 def test_every_verb_is_used_and_described():

@@ -64,8 +64,8 @@ def needs(world, name, unit):
     world.needed_units[name] = unit
 
 
-def fail(world, name, action, status="1"):
-    world.agents[world.node(name)].failures[action] = int(status)
+def fail(world, name, action, status="1", calls="1"):
+    world.agents[world.node(name)].failures[action] = [int(status)] * int(calls)
 
 
 def crash(world, name, label):
@@ -79,6 +79,20 @@ def power_off(world, name):
 
 def power_on(world, name):
     _happen(world, f"{name} boots", world.node(name).power_on)
+
+
+def isolate(world, name):
+    _happen(world, f"{name} is isolated", lambda: setattr(world.node(name), "is_isolated", True))
+
+
+def reconnect(world, name):
+    _happen(world, f"{name} is reconnected", lambda: setattr(world.node(name), "is_isolated", False))
+
+
+def force_quorum(world, name):
+    world.note(Phase.COMMAND, f"$ corosync-quorumtool -e 1 on {name}")
+    if (command := world.terminal.run(world.node(name), "corosync-quorumtool", "-e", "1")).status:
+        raise ScriptError(command.errors)
 
 
 def shut_down(world, name):
@@ -95,6 +109,12 @@ def restart_daemon(world, name, seconds=RESTART_TIME):
     _happen(world, f"the daemon of {name} restarts", lambda: node.restart(float(seconds)))
 
 
+def kill_daemon(world, name, seconds=RESTART_TIME):
+    node = world.node(name)
+    _happen(world, f"the daemon of {name} is killed", lambda: node.end("crash"))
+    world.site.later(float(seconds), node.start)
+
+
 def _happen(world, text, action):
     world.note(Phase.COMMAND, text)
     world.site.do(action)
@@ -104,6 +124,6 @@ VERBS = {
     verb.__name__.replace("_", "-"): verb
     for verb in (
         service, nodes, ready, settle, run, until, aisctl, score, slow, needs, fail, crash, power_off,
-        power_on, shut_down, restart_daemon,
+        power_on, isolate, reconnect, force_quorum, shut_down, restart_daemon, kill_daemon,
     )
 }  # fmt: skip
