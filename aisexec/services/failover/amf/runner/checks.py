@@ -13,6 +13,7 @@ from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
 from aisexec.services.failover.amf.drivers.environment import Fault, UnitEnvironment
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
+from aisexec.services.failover.amf.drivers.replica_role import ReplicaRole
 from aisexec.services.failover.amf.drivers.systemd import (
     SHOW_TIMEOUT,
     end_query,
@@ -36,9 +37,9 @@ class Checks:
         env: UnitEnvironment,
         drivers: Mapping[Kind, ProcessDriver],
         is_suspended: Callable[[], bool],
-        promoted: Callable[[], str],
+        role: ReplicaRole,
     ) -> None:
-        self._promoted = promoted
+        self._role = role
         self.is_promoted_by_hand = False
         """True if checks are suspended, and the agent has last reported the standby replica as promoted."""
         self._env = env
@@ -187,7 +188,7 @@ class Checks:
             return None
         if self._is_suspended():
             self._postponed[component.name] = component
-            if not component.promotes or component.name == self._promoted():
+            if not component.promotes or self._role.is_own_primary:
                 return None
             if not isinstance(event, TimerFired):  # only the role of a standby replica matters
                 if not event.timed_out:

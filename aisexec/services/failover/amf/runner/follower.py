@@ -96,7 +96,7 @@ class Follower:
         replica = unit.replica
         if replica is None or replica.name not in unit.running or unit.is_starting(replica):
             return False
-        is_primary = bool(unit.agent.promoted) or unit.is_assigned_active
+        is_primary = unit.role.is_own_primary or unit.is_assigned_active
         return not (is_primary or unit.records.is_removed) and unit.agent.has_notify_action(replica)
 
     @property
@@ -121,9 +121,9 @@ class Follower:
             return
         if (stored := view.current) is None or unit.replica.name not in unit.running:
             return
-        if unit.agent.promoted and not stored.promoted:
+        if unit.role.is_own_primary and not stored.promoted:
             view.on_promoted()
-        elif stored.promoted and not unit.agent.promoted:
+        elif stored.promoted and not unit.role.is_own_primary:
             view.clear(is_notified=True)
 
     def _aim(self) -> None:

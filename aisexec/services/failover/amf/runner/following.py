@@ -94,7 +94,7 @@ def answer_after_demotion(unit: LocalUnit, answer: Callable[[], None]) -> None:
 
 def is_demotion_due(unit: LocalUnit) -> bool:
     """Return True if the unit's replica is promoted, but may be demoted within the timeouts of its tasks."""
-    if not unit.agent.promoted or unit.is_in_maintenance or unit.is_left_to_owner or _is_stuck(unit):
+    if not unit.role.is_own_primary or unit.is_in_maintenance or unit.is_left_to_owner or _is_stuck(unit):
         return False
     wait = unit.neighbours.waits.get(unit)
     if wait is not None and wait.reason is not WaitReason.DEPENDENT:

@@ -115,7 +115,7 @@ class FormerPrimaries:
         replica = unit.replica
         if replica is None or replica.name not in unit.running or unit.records.is_removed:
             return False
-        return not unit.agent.promoted and unit.agent.has_notify_action(replica)
+        return not unit.role.is_own_primary and unit.agent.has_notify_action(replica)
 
     @property
     def _has_started_replica(self) -> bool:
