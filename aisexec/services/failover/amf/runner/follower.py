@@ -92,12 +92,7 @@ class Follower:
     @property
     def _is_standby(self) -> bool:
         """True if the unit has a started replica that gets notifications, and is not to be promoted."""
-        unit = self._unit
-        replica = unit.replica
-        if replica is None or replica.name not in unit.running or unit.is_starting(replica):
-            return False
-        is_primary = unit.role.is_own_primary or unit.is_assigned_active
-        return not (is_primary or unit.records.is_removed) and unit.agent.has_notify_action(replica)
+        return self._unit.takes_notifications and not self._unit.is_assigned_active
 
     @property
     def _may_repeat(self) -> bool:
@@ -116,10 +111,9 @@ class Follower:
         """Publish the change of role whose end an earlier daemon has missed."""
         unit = self._unit
         view = unit.agent.view
-        assert unit.replica is not None
         if not view.is_inherited or unit.mode is not Mode.RUN or unit.to_readopt or unit.inherited:
             return
-        if (stored := view.current) is None or unit.replica.name not in unit.running:
+        if (stored := view.current) is None or not unit.runs_replica:
             return
         if unit.role.is_own_primary and not stored.promoted:
             view.on_promoted()

@@ -26,8 +26,7 @@ POLL_INTERVAL: Final = 0.05
 
 def is_follower(unit: LocalUnit) -> bool:
     """Return True if the unit runs a replica that the table shows as a standby."""
-    replica = unit.replica
-    if replica is None or replica.name not in unit.running or unit.records.is_removed:
+    if not unit.runs_replica or unit.records.is_removed:
         return False
     is_standby = any(has.role is STANDBY and has.done for has in unit.assignments.values())
     return is_standby and unit.env.host.table.has_replicas(unit.group)

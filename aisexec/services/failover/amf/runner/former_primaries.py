@@ -42,7 +42,9 @@ class FormerPrimaries:
 
     def update(self) -> None:
         """Note the primaries that the replica may follow, and notify it of those that have ended."""
-        if not self._has_unpromoted_replica:
+        unit = self._unit
+        # A replica that is still starting may follow a primary already.
+        if not (unit.replica and unit.is_running_standby and unit.agent.has_notify_action(unit.replica)):
             return
         self._note_primaries()
         if self._owed.current and self._knows_all_primaries:
@@ -56,7 +58,7 @@ class FormerPrimaries:
     def notify(self) -> None:
         """Queue the notifications about each node that the table no longer shows as possibly active."""
         unit = self._unit
-        if not self._has_started_replica:
+        if not unit.takes_notifications:
             return
         if not self._owed.has_been_set:  # release 1.11.0 has recorded only whom the replica was told of
             self._owed.replace({promotion.nodeid: END_OF_PRIMARY for promotion in unit.agent.view.told})
@@ -75,7 +77,7 @@ class FormerPrimaries:
     def on_demotion_announced(self, nodeid: int) -> bool:
         """Handle the message that follows a demote action. Return False if no standby is concerned."""
         unit = self._unit
-        if nodeid == unit.config.nodeid or not self._has_started_replica:
+        if nodeid == unit.config.nodeid or not unit.takes_notifications:
             return False
         # After a merge, the demoted node may be the second of two primaries.
         if not self._has_primary_besides(nodeid):
@@ -87,7 +89,7 @@ class FormerPrimaries:
         unit = self._unit
         has_relay_log = component.promotes and component.original_agent.has_relay_log
         is_running = result.status == ocf.GENERIC_ERROR and not result.timed_out
-        if has_relay_log and is_running and self._has_started_replica and component.name in unit.env.faults:
+        if has_relay_log and is_running and unit.takes_notifications and component.name in unit.env.faults:
             unit.env.faults[component.name] = unit.env.faults[component.name]._replace(needs_recheck=True)
             delay = unit.agent.primary_check_period(component) + PRIMARY_END_TIME
             self._recovery_at = unit.env.host.context.now + delay
@@ -108,19 +110,6 @@ class FormerPrimaries:
         """Forget the actions, because the guard has stopped everything."""
         self._queued.clear()
         self._recovery_at = None
-
-    @property
-    def _has_unpromoted_replica(self) -> bool:
-        unit = self._unit
-        replica = unit.replica
-        if replica is None or replica.name not in unit.running or unit.records.is_removed:
-            return False
-        return not unit.role.is_own_primary and unit.agent.has_notify_action(replica)
-
-    @property
-    def _has_started_replica(self) -> bool:
-        replica = self._unit.replica
-        return self._has_unpromoted_replica and replica is not None and not self._unit.is_starting(replica)
 
     @property
     def _knows_all_primaries(self) -> bool:
