@@ -9,10 +9,10 @@ from aisexec.config.limits import SERVICES_TESTED
 from aisexec.config.types.agents import KnownAgent
 from aisexec.config.types.cluster import Component
 from aisexec.services.failover.amf.admin.status import status_rows
-from aisexec.services.failover.amf.drivers.owed_notifications import OwedNotifications
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.failover.amf.limits import ATTRIBUTES_MAX
-from aisexec.services.failover.amf.runner.unit_tasks import UnitTasks
+from aisexec.services.failover.amf.replica.owed_notifications import OwedNotifications
+from aisexec.services.failover.amf.replica.tasks import ReplicaTasks
 from aisexec.services.failover.amf.table import attributes
 from aisexec_tools.sim.services.amf import relay_log
 from libais.ocf.command import resource_elements
@@ -259,7 +259,7 @@ def test_monitor_resumes_if_the_stop_is_cancelled(world, monkeypatch):
     boot(world, 2)
     # An operator has only milliseconds between the demotion and the stop, so a move stands in for that.
     answers = iter([True])
-    monkeypatch.setattr(UnitTasks, "_is_stop_due", lambda tasks: next(answers, False))
+    monkeypatch.setattr(ReplicaTasks, "_is_stop_due", lambda tasks: next(answers, False))
     play(world, "aisctl service move db node2", "settle")
     assert calls(world, "node1")[1:] == ["demote", "post-demote", "pre-promote", "post-promote", "monitor"]
 

@@ -13,7 +13,6 @@ from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
 from aisexec.services.failover.amf.drivers.environment import Fault, UnitEnvironment
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
-from aisexec.services.failover.amf.drivers.replica_role import ReplicaRole
 from aisexec.services.failover.amf.drivers.systemd import (
     SHOW_TIMEOUT,
     end_query,
@@ -22,6 +21,7 @@ from aisexec.services.failover.amf.drivers.systemd import (
     watch_systemd_unit,
 )
 from aisexec.services.failover.amf.limits import ROLE_CHECK_INTERVAL
+from aisexec.services.failover.amf.replica.role import ReplicaRole
 from aisexec.services.failover.amf.runner import own_checks
 from aisexec.services.failover.amf.runner.disk_probes import DiskProbes
 from aisexec.services.failover.amf.runner.mount_probes import MountProbes

@@ -36,19 +36,19 @@ from aisexec.services.failover.amf.messages import (
     WaitReason,
 )
 from aisexec.services.failover.amf.names import service_of
+from aisexec.services.failover.amf.replica import following
+from aisexec.services.failover.amf.replica.notify import run_notify_action
+from aisexec.services.failover.amf.replica.role import PROMOTED_SUFFIX
 from aisexec.services.failover.amf.reports import Reports
-from aisexec.services.failover.amf.runner import following
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
 from aisexec.services.failover.amf.runner.inventory import Input, Inventory, UnitRecords
 from aisexec.services.failover.amf.runner.leader_watch import LeaderWatch
 from aisexec.services.failover.amf.runner.maintenance_end import MaintenanceEnd
-from aisexec.services.failover.amf.runner.notify_actions import run_notify_action
 from aisexec.services.failover.amf.runner.prober import Prober
 from aisexec.services.failover.amf.runner.recovery import Budget
 from aisexec.services.failover.amf.runner.sweeper import BOOT_STRAY_KEY, Sweeper
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
-from aisexec.services.failover.amf.runner.unit_tasks import PROMOTED_SUFFIX
 from aisexec.services.failover.amf.table.renaming import (
     held_addresses,
     match_units,

@@ -53,7 +53,7 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         return TroubleReport(number, reason, has_failed=True, cause=failure_cause)
     if host.unfencing_problem and not unit.running:  # a takeover would fail
         return TroubleReport(number, f"the node is not unfenced: {host.unfencing_problem}", has_failed=True)
-    if unit.agent.may_not_follow and unit.running:
+    if unit.may_not_follow and unit.running:
         reason = "its replica may not follow the primary: the agent's notify action has not finished"
         return TroubleReport(number, reason, cause=TroubleCause.NOT_FOLLOWING)
     for problem in unit.checks.disks.problems():

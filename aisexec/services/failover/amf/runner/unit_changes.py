@@ -81,7 +81,7 @@ class UnitChanges:
         unit.components = tuple(new if step.name == new.name else step for step in unit.components)
         unit.plan_stops()
         if old.setup != new.setup:
-            self._tasks.keep_across_restart(new)
+            unit.keep_across_restart(new)
         unit.checks.replace(old, new)
         if new.name in (faults := unit.env.faults):
             faults[new.name] = faults[new.name]._replace(component=new)

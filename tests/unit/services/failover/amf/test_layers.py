@@ -20,8 +20,9 @@ MAY_IMPORT = {
     "codec": {*BASE, "header", "named_fields"},
     "reports": {"messages"},
     "drivers": {*BASE, "table", "reports"},
-    "runner": {*BASE, "table", "reports", "drivers"},
-    "cluster": {*BASE, "table", "reports", "header", "codec", "drivers", "runner"},
+    "replica": {*BASE, "table", "reports", "drivers", "runner"},
+    "runner": {*BASE, "table", "reports", "drivers", "replica"},
+    "cluster": {*BASE, "table", "reports", "header", "codec", "drivers", "replica", "runner"},
     "api": {*BASE, "table", "drivers", "runner", "cluster"},
     "health": {*BASE, "table", "runner", "cluster"},
     "admin": {*BASE, "table", "cluster", "health"},
@@ -31,6 +32,12 @@ MAY_IMPORT = {
         "routing",
     },
 }  # fmt: skip
+
+HELD_BY_UNITS = {"role", "own_attribute", "own_view", "owed_notifications", "driver", "switchover"}
+"""The lower half of replica/, which a `LocalUnit` holds. The upper half works on a `LocalUnit`."""
+
+BELOW_REPLICA_TASKS = {"unit_state", "unit_reports", "waits", "reachable", "action_results"}
+"""The modules of runner/ that the upper half of replica/ may import."""
 
 each_source = pytest.mark.parametrize("path", SOURCES, ids=lambda path: str(path.relative_to(ROOT)))
 
@@ -45,3 +52,22 @@ def test_layer_imports_only_lower_layers(path):
 @each_source
 def test_no_protocol_hides_a_reference_to_a_higher_layer(path):
     assert "typing.Protocol" not in imported_names(path)
+
+
+def imported_from(path, folder):
+    prefix = f"{PREFIX}{folder}."
+    return {name.removeprefix(prefix).partition(".")[0] for name in imported_names(path) if prefix in name}
+
+
+@pytest.mark.parametrize("path", sorted(ROOT.glob("replica/*.py")), ids=lambda path: path.name)
+def test_replica_has_a_half_on_each_side_of_the_state_of_a_unit(path):
+    if path.stem in HELD_BY_UNITS:
+        assert not imported_from(path, "runner")
+        assert imported_from(path, "replica") <= HELD_BY_UNITS
+    else:
+        assert imported_from(path, "runner") <= BELOW_REPLICA_TASKS
+
+
+def test_only_one_module_knows_the_roles_of_a_replica():
+    """All others report a `Change`, or ask a predicate."""
+    assert not [path for path in SOURCES if f"{PREFIX}replica.role.Role" in imported_names(path)]

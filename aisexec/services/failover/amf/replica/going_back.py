@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from aisexec.services.failover.amf.drivers.environment import Mode
-from aisexec.services.failover.amf.runner.switchover import Attempt
+from aisexec.services.failover.amf.replica.switchover import Attempt
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.switchovers import is_in_switchover

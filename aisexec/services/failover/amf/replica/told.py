@@ -16,7 +16,7 @@ from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.drivers.replicas import Notification
 from aisexec.services.failover.amf.limits import FOLLOW_TIME
 from aisexec.services.failover.amf.messages import NotifyAgents, WaitReason
-from aisexec.services.failover.amf.runner.notify_actions import has_succeeded, run_notify_action
+from aisexec.services.failover.amf.replica.notify import has_succeeded, run_notify_action
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.failover.amf.table.promotions import NO_STAMP, Promotion, may_hide_promotion, promotions
 from aisexec.services.failover.amf.table.records import ACTIVE
@@ -170,7 +170,7 @@ class Follower:
         self._delay = RETRY_DELAY_MIN
         self._retry_timer = None
         self._overdue_timer = host.context.call_later(FOLLOW_TIME, self._on_overdue) if target else None
-        self._unit.agent.may_not_follow = False
+        self._unit.may_not_follow = False
 
     def _notify(self, target: Promotion) -> None:
         unit = self._unit
@@ -200,5 +200,5 @@ class Follower:
         self._on_change()
 
     def _on_overdue(self) -> None:
-        self._unit.agent.may_not_follow = True
+        self._unit.may_not_follow = True
         self._on_change()

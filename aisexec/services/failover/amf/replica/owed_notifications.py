@@ -9,7 +9,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
-from aisexec.services.failover.amf.drivers.own_attribute import OwnAttribute
+from aisexec.services.failover.amf.replica.own_attribute import OwnAttribute
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.promotions import VIEW_CACHE_SIZE
 
@@ -23,7 +23,7 @@ Owed = Mapping[int, tuple[str, ...]]
 
 
 class OwedNotifications(OwnAttribute):
-    """Only the replica's own node reads the attribute. runner/former_primaries.py maintains it."""
+    """Only the replica's own node reads the attribute. replica/owed.py maintains it."""
 
     def __init__(self, env: UnitEnvironment) -> None:
         super().__init__(env, _key_of)

@@ -16,9 +16,9 @@ from aisexec.config.types.cluster import Component
 from aisexec.services.base.programs import Ran
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.environment import Mode
-from aisexec.services.failover.amf.drivers.owed_notifications import END_OF_PRIMARY
 from aisexec.services.failover.amf.drivers.replicas import Notification
-from aisexec.services.failover.amf.runner.notify_actions import run_notify_action
+from aisexec.services.failover.amf.replica.notify import run_notify_action
+from aisexec.services.failover.amf.replica.owed_notifications import END_OF_PRIMARY
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.promotions import possible_primaries
 from aisexec.services.failover.amf.table.records import Phase

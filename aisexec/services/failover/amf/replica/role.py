@@ -9,6 +9,12 @@ from typing import Final
 from aisexec.services.base.service import Context
 from aisexec.totem.types import LOG_ERR
 
+PROMOTED_SUFFIX: Final = "+"
+"""The suffix that is appended to a component's key while the component is a promoted replica.
+
+The guard stores the key and returns it to a restarted daemon, which thus learns the replica's role.
+"""
+
 
 class Role(Enum):
     """In every role but the first, the replica may accept writes."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Set
 
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
-from aisexec.services.failover.amf.drivers.own_attribute import OwnAttribute
+from aisexec.services.failover.amf.replica.own_attribute import OwnAttribute
 from aisexec.services.failover.amf.table.promotions import Promotion, ReplicaView, parse_view, view_key
 
 
