@@ -65,8 +65,9 @@ def make_first_node_stale(world, count, agent=AGENT):
     assert primaries(world) == ["node2"]
 
 
-def test_last_primary_is_promoted_after_an_orderly_shutdown(world):
-    make_first_node_stale(world, 2)
+@pytest.mark.parametrize("agent", [AGENT, "ocf:local:mariadb"])
+def test_last_primary_is_promoted_after_an_orderly_shutdown(world, agent):
+    make_first_node_stale(world, 2, agent)
     play(world, "shut-down node2", "settle")
     power_cycle(world)
     assert primaries(world) == nodes_with(world, "master-") == ["node2"]

@@ -91,7 +91,7 @@ def test_daemon_restart_during_a_failover(world, end, name, moment, how):
 @pytest.fixture
 def failing_replica(world, monkeypatch):
     """Boot two nodes. One monitor of node2 has then failed, and so will the next."""
-    monkeypatch.setattr(Component, "original_agent", KnownAgent(has_relay_log=True))
+    monkeypatch.setattr(Component, "known_agent", KnownAgent(has_relay_log=True))
     boot(world, 2)
     world.entries.clear()
     play(world, "fail node2 monitor 1 2")

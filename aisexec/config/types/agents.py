@@ -76,7 +76,11 @@ def known_agent(name: str) -> KnownAgent:
     return KNOWN_AGENTS.get(name, UNKNOWN_AGENT)
 
 
-def original_agent(path: str) -> KnownAgent:
-    """Return the traits of the agent in a file, if its provider is `heartbeat`."""
+def agent_in(path: str) -> KnownAgent:
+    """Return the traits of the agent in a file, under any provider, because users patch copies of agents."""
     directory, _, name = path.rpartition("/")
-    return known_agent(name) if directory.endswith("/heartbeat") else UNKNOWN_AGENT
+    agent = known_agent(name)
+    if directory.endswith("/heartbeat"):
+        return agent
+    # These traits decide a step's resource key, which must be the same in all releases (see resources.py).
+    return agent._replace(mounts_device=False, imports_pool=False, adds_address=False)

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, IntEnum
 from typing import Final, NamedTuple
 
-from aisexec.config.types.agents import UNKNOWN_AGENT, KnownAgent, original_agent
+from aisexec.config.types.agents import UNKNOWN_AGENT, KnownAgent, agent_in
 
 DLM_AGENT: Final = "/usr/lib/ocf/resource.d/aisexec/dlm"
 """The name of ocf:aisexec:dlm in commands. It is the same on all nodes, wherever aisexec is installed."""
@@ -328,14 +328,14 @@ class Component:
         )
 
     @property
-    def original_agent(self) -> KnownAgent:
-        """The traits of the component's agent, if its provider is `heartbeat`."""
-        return original_agent(self.instantiate[0]) if self.kind is Kind.AGENT else UNKNOWN_AGENT
+    def known_agent(self) -> KnownAgent:
+        """The traits of the component's agent. They are the defaults for any other kind of component."""
+        return agent_in(self.instantiate[0]) if self.kind is Kind.AGENT else UNKNOWN_AGENT
 
     @property
     def takes_node_list(self) -> bool:
         """True if the component is a replica whose agent ignores the nodes that its `node_list` lacks."""
-        return self.promotes and self.original_agent.takes_node_list
+        return self.promotes and self.known_agent.takes_node_list
 
     @property
     def is_dlm(self) -> bool:

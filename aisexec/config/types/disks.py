@@ -65,7 +65,7 @@ def _parameter(component: Component, name: str) -> str:
 
 def pool_of(component: Component) -> str:
     """Return the pool that a step imports with the ZFS agent, or an empty string."""
-    return _parameter(component, "pool") if component.original_agent.imports_pool else ""
+    return _parameter(component, "pool") if component.known_agent.imports_pool else ""
 
 
 def source_of(component: Component) -> Source:
@@ -74,7 +74,7 @@ def source_of(component: Component) -> Source:
         return Source(*component.mount)
     if pool := pool_of(component):
         return Source(pool, "", "zfs", "")
-    if not component.original_agent.mounts_device:
+    if not component.known_agent.mounts_device:
         return Source("", "", "", "")
     names = "device", "directory", "fstype", "options"
     return Source(*(_parameter(component, name) for name in names))

@@ -180,7 +180,7 @@ def _provided_by(step: Component) -> _Earlier:
     is_agent = step.kind is Kind.AGENT
     if not (directory or is_agent):
         return _PROGRAM
-    if step.original_agent.creates_link:
+    if step.known_agent.creates_link:
         directory = dict(step.env).get("OCF_RESKEY_link", "")
     # An agent may create its runtime directory, and any path that a parameter names.
     possible = [] if source_of(step).directory or not is_agent else ["/run", *dict(step.env).values()]

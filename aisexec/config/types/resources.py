@@ -106,7 +106,7 @@ def _identify(step: Component) -> tuple[ResourceKind, tuple[str, ...]]:
 def address_of(step: Component) -> str:
     """Return the step's virtual IP, with the zone of a link-local one, or an empty string."""
     text, device = step.address, step.device
-    if step.original_agent.adds_address:
+    if step.known_agent.adds_address:
         text, device = (dict(step.env).get(f"OCF_RESKEY_{name}", "") for name in ("ip", "nic"))
     if not text:
         return ""

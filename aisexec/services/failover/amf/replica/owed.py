@@ -87,7 +87,7 @@ class FormerPrimaries:
     def on_check_failed(self, component: Component, result: Ran) -> None:
         """Delay the recovery of a running replica that may have noticed its primary's crash first."""
         unit = self._unit
-        has_relay_log = component.promotes and component.original_agent.has_relay_log
+        has_relay_log = component.promotes and component.known_agent.has_relay_log
         is_running = result.status == ocf.GENERIC_ERROR and not result.timed_out
         if has_relay_log and is_running and unit.takes_notifications and component.name in unit.env.faults:
             unit.env.faults[component.name] = unit.env.faults[component.name]._replace(needs_recheck=True)

@@ -29,7 +29,7 @@ PLACEHOLDER_SCORE: Final = "1"
 def elects_by_gtid(table: Table, group: Group) -> bool:
     """Return True if the group has one primary, which its agent elects by comparing GTIDs."""
     replica = table.cluster.units[group.units[0]].replica if group.units else None
-    return replica is not None and replica.original_agent.elects_by_gtid and table.guards_replicas(group)
+    return replica is not None and replica.known_agent.elects_by_gtid and table.guards_replicas(group)
 
 
 def _may_correct(table: Table, group: Group) -> bool:
