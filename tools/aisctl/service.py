@@ -353,9 +353,9 @@ def clear(service: str, no_wait: bool, timeout: float) -> int:
 def promote(service: str, node: str, accept_data_loss: bool, no_wait: bool, timeout: float) -> int:
     """Promote the replica on NODE although it may be out of date. This can lose data.
 
-    Use it only if the node with the newest data will not return. It is refused while the service may be
-    active on another node. Afterwards, start the former primary only while the new one runs. For a planned
-    switchover, use `aisctl service move`, which loses nothing.
+    Use it only if the node with the newest data will not return, or if the agent scores no current replica.
+    It is refused while the service may be active on another node. Afterwards, start the former primary only
+    while the new one runs. For a planned switchover, use `aisctl service move`, which loses nothing.
     """
     if not accept_data_loss:
         text = "This can lose data, so it needs --accept-data-loss. `aisctl service move` loses none."

@@ -48,7 +48,7 @@ from aisexec_tools.sim.cluster.history import History
 from aisexec_tools.sim.durable import complete_state, go_on, two_disks
 from aisexec_tools.sim.edits import newest_data, one_holder, undisturbed, unrelated
 from aisexec_tools.sim.services import ckpt, kv, msg
-from aisexec_tools.sim.services.amf import fenced, invariants, maintained, one_active, one_mount
+from aisexec_tools.sim.services.amf import fenced, invariants, kept_rows, maintained, one_active, one_mount
 from aisexec_tools.sim.services.lck import exclusion
 from aisexec_tools.sim.services.registry import SERVICES
 
@@ -87,6 +87,7 @@ ALL: tuple[Checker, ...] = (
     *_OF_EDITS,
     true_health.check,
     next_steps.check,
+    kept_rows.check,
     notices.check,
     bad_lines.check,
     ledger_progress.check,
@@ -137,6 +138,7 @@ WITH_OPERATOR: tuple[Checker, ...] = (
     go_on.check,
     complete_state.check,
     next_steps.check,
+    kept_rows.check,
     true_health.check,
 )
 """The checkers for a plan with an operator. The others assume a fixed nodelist, or a run that settles."""

@@ -26,6 +26,12 @@ FOLLOWS: Final = "follows"
 DETACHED: Final = "detached"
 """The event that is recorded when a replica gets post-demote for another node, with any result."""
 
+COMMITTED: Final = "committed"
+"""The event of a new row: the row, whether a replica has received it, and whether the node has quorum."""
+
+HAS_ROWS: Final = "has rows"
+"""The event that lists the rows of a replica that the electing agent promotes."""
+
 OLD_PARAMETERS: Final = "old parameters"
 """The event that is recorded when a resource runs with other parameters than its recurring monitor gets."""
 

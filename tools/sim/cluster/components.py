@@ -88,7 +88,7 @@ class Components:
         """Return True if a component runs, or its address or file system is in place."""
         return component in self._running
 
-    def record(self, what: str, *content: str) -> None:
+    def record(self, what: str, *content: object) -> None:
         node = self._node
         node.world.record(Notified(node.world.now, node.incarnation, 0, what, content))
 

@@ -22,7 +22,7 @@ without a transaction. A test can also use a node's `Database`, here in the worl
     assert database.gtid == "0-1-2" and len(database.rows) == 2
 
 In a plan with edits, the steps `data4` (with a writer), `data5` and `data6` (empty) use this agent, as in
-`0 conf.add db data4`.
+`0 conf.add db data4`. In any other plan with an operator, `init database=1` adds such a service.
 
 A replica receives each row at once if it runs, follows the primary and can reach it. The rows outlast a loss
 of power. The faults of all simulated agents apply to this one too.
@@ -39,8 +39,10 @@ from aisexec_ipc.layouts.amf import AttributeOperation
 from aisexec_tools.sim.cluster import attribute_commands
 from aisexec_tools.sim.cluster.agents import (
     ACTED,
+    COMMITTED,
     ELECTING,
     FIXED,
+    HAS_ROWS,
     PROMOTED,
     RUNS,
     is_agent_action,
@@ -110,9 +112,18 @@ class Database:
     def write(self) -> None:
         """Commit a row on the primary."""
         assert self.is_primary
-        self.rows.append(Row(self._node.nodeid, self._node.now))
-        for replica in self._servers().values():
+        node = self._node
+        self.rows.append(row := Row(node.nodeid, node.now))
+        replicas = [server for server in self._servers().values() if server is not self]
+        for replica in replicas:
             replica.catch_up()
+        is_copied = any(replica.rows[-1:] == [row] for replica in replicas)
+        has_quorum = node.serving and node.executive.quorate
+        node.guard.components.record(COMMITTED, self.component, row, is_copied, has_quorum)
+
+    def promote(self) -> None:
+        self.source, self.is_writable = "", True
+        self._node.guard.components.record(HAS_ROWS, self.component, frozenset(self.rows))
 
     def catch_up(self) -> None:
         """Copy the rows of the server that this one follows. Rows that only this one had are lost."""
@@ -191,7 +202,7 @@ class _Action:
                 database.component = component
                 yield from self._monitor(database)
             case "promote":
-                database.source, database.is_writable = "", True
+                database.promote()
                 for node in self._nodes:
                     yield Request(REMOVE, node, self._gtid)
             case "demote":

@@ -19,6 +19,7 @@ from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF, ConfigResult, 
 from aisexec.loop.compared import compared_settings
 from aisexec_tools.aisctl.init import configuration
 from aisexec_tools.aisctl.new_nodes import NewNode
+from aisexec_tools.sim.cluster.electing_agent import AGENT
 from aisexec_tools.sim.plans.plan import Plan, Setup
 from aisexec_tools.sim.rehearsal.files import File
 from aisexec_tools.sim.rehearsal.model import load_texts, machine_with
@@ -30,6 +31,9 @@ PATH: Final = f"{DIRECTORY}/{COROSYNC_CONF}"
 QNETD: Final = "203.0.113.1"
 
 FENCE: Final = "fence_sim"
+
+DATABASE: Final = "sql"
+"""The service of the electing agent. Its address runs only beside a primary."""
 
 
 def name_of(nodeid: int) -> str:
@@ -82,6 +86,9 @@ def _services(setup: Setup, servers: Sequence[int]) -> str:
     steps = {ON_ONE[0]: [f"address = {VIRTUAL_IP}", "run = /bin/program"], ON_ONE[1]: ["run = /bin/program"]}
     if setup.disk:
         steps[FILES] = ["mount = /dev/disk /data"]
+    if setup.database:
+        agent = f"agent = {AGENT} writer={setup.writer:g} empty={setup.empty:g}"
+        steps[DATABASE] = [agent, "standby = all", "every = 2s", "address = 192.0.2.2/24"]
     nodes = [f"nodes = {' '.join(map(name_of, servers))}"] if servers else []
     blocks = ([f"service {name} {{", *nodes, *lines] for name, lines in steps.items())
     return "".join("\n    ".join(block) + "\n}\n" for block in blocks)

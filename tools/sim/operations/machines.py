@@ -154,6 +154,9 @@ class Site(Network):
         if not receiver.up or source in receiver.executive.options.addresses:
             super()._transmit(source, target, frame)
 
+    def is_cut(self, one: int, other: int) -> bool:
+        return any(self.machines[end].is_isolated for end in (one, other)) or super().is_cut(one, other)
+
     def wait(self, seconds: float, condition: Callable[[], bool] | None = None) -> bool:
         """Let time pass. Return True as soon as the condition holds."""
         if condition is not None and condition():

@@ -6,8 +6,10 @@ from dataclasses import replace
 from importlib import import_module
 from typing import Any
 
+from aisexec.config.types.cluster import META
 from aisexec.services.failover.amf.admin import what_if
-from aisexec.services.failover.amf.health import observer
+from aisexec.services.failover.amf.drivers import replicas
+from aisexec.services.failover.amf.health import observer, service_failed
 from aisexec.services.fencing.boot_wait import BootWait
 from aisexec.services.ledger import changes, decision, terms
 from aisexec.services.ledger.charter import Use
@@ -97,6 +99,17 @@ def _remove_keeps_timing() -> Patches:
 @mutation("what-if-trusts-broken-fence", "what-if counts on a fence that fails its test", TRUE_HEALTH)
 def _what_if_trusts_broken_fence() -> Patches:
     return [(what_if, "_in_effect", lambda view, nodeid, release: release)]
+
+
+@mutation("score-awaited-forever", "the status offers no way out of a wait for a score", NEXT_STEPS)
+def _score_awaited_forever() -> Patches:
+    return [(service_failed, "awaits_score", lambda service: None)]
+
+
+@mutation("election-among-fewer", "an agent is told of fewer replicas than its service has", "lost rows")
+def _election_among_fewer() -> Patches:
+    variables = replicas.clone_variables
+    return [(replicas, "clone_variables", lambda *about: variables(*about) | {f"{META}clone_max": "2"})]
 
 
 @mutation("go-on-unmarked", "the status does not say that go-on can lose data", NEXT_STEPS)

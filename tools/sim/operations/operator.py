@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from aisexec.config.types.options import AMF_CONF
 from aisexec.journal.recovery import recover
+from aisexec.services.failover.amf.health.unscored import SCORE_WAIT
 from aisexec_ipc.status.advice import Act, Advice, Condition, Fact, Step
 from aisexec_ipc.status.health import ClusterHealth, Health
 from aisexec_tools.sim.checkers.standing import boot_time
@@ -64,6 +65,11 @@ def advice_in(health: ClusterHealth) -> Iterator[Advice]:
     services = sorted(health.services, key=lambda service: -service.state.severity)
     yield from (service.advice for service in services if service.state is not Health.HEALTHY)
     yield from (node.advice for node in health.nodes)
+
+
+def _last_commit(node: ConfiguredNode) -> float:
+    """Return the time of the newest row that a node's electing agent has."""
+    return max((row.at for server in node.electing.databases.values() for row in server.rows), default=0.0)
 
 
 class Operator:
@@ -150,7 +156,8 @@ class Operator:
     def _serve_or_act(self, *, may_act: bool) -> tuple[Reading | None, str, str]:
         """Wait until the cluster serves or a step is taken. Return the status, the lack and that step."""
         reading, lack = None, ""
-        for reading, is_steady in self.watch(WATCH_TIMEOUT + (0.0 if may_act else self._boot_wait())):
+        patience = WATCH_TIMEOUT + SCORE_WAIT * self._setup.database
+        for reading, is_steady in self.watch(patience + (0.0 if may_act else self._boot_wait())):
             lack = self._probes.lack(reading.node) if reading else "no daemon runs"
             if not lack:
                 break
@@ -199,7 +206,7 @@ class Operator:
         found: list[Action] = []
         for condition in step.requires:
             concerned = self._named(condition.nodes, reading)
-            if not self._can_be_true(condition, concerned):
+            if not self._can_be_true(condition, concerned, reading):
                 return None
             if condition.fact is Fact.OFF:
                 found += [partial(site.do, machine.power_off) for machine in concerned if machine.powered]
@@ -249,12 +256,18 @@ class Operator:
         ]
         return [node for node in map(self._site.named, names) if node is not None]
 
-    def _can_be_true(self, condition: Condition, nodes: Sequence[ConfiguredNode]) -> bool:
+    def _can_be_true(self, condition: Condition, nodes: Sequence[ConfiguredNode], reading: Reading) -> bool:
         """Return True if a condition holds, or holds once the operator has powered its nodes off."""
         if condition.fact is Fact.GONE:
             return all(machine.is_destroyed for machine in nodes)
         if condition.fact is Fact.DATA_LOST:
             return all(map(self._has_no_data, nodes))
+        if condition.fact is Fact.NEWEST:
+            # The operator compares the replicas among which the status lets one choose.
+            steps = (step for advice in advice_in(reading.health) for step in advice.steps)
+            offered = (one for step in steps for one in step.requires if one.fact is Fact.NEWEST)
+            rivals = [name for one in offered for name in one.nodes]
+            return max(map(_last_commit, self._named(rivals, reading))) <= min(map(_last_commit, nodes))
         return True
 
     def _has_no_data(self, node: ConfiguredNode) -> bool:
@@ -295,6 +308,8 @@ class Operator:
         for at, verb, _ in history.steps:
             if verb in unusual or (at < FORMED_BY and verb not in ("spare", "voter")):
                 return False
+        if self._setup.database:
+            return False  # its agent does not elect among a mere majority
         if self._setup.device or (self._setup.disk and not self._setup.fence):
             return False
         intact = {machine.nodeid for machine in site.running if not (machine.is_isolated or machine.leaving)}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 
 from aisexec_tools.sim.plans.late_boots import draw_late_boots
@@ -12,6 +13,9 @@ from aisexec_tools.sim.plans.step import Step
 
 LAYOUTS: Final = {"fenced pair": 5, "device": 3, "voter": 5, "three": 5, "pair": 1, "five": 1}
 """The weight of each kind of cluster."""
+
+DATABASE_EVERY: Final = 4
+"""One in so many seeds has a replicated service whose agent elects its primary."""
 
 BEGIN: Final = 4.0
 """The time of the first episode. The cluster serves by then."""
@@ -159,6 +163,13 @@ EPISODES: Final[dict[Callable[[_Story], None], int]] = {
 """The weight of each episode."""
 
 
+def _with_database(seed: int, setup: Setup) -> Setup:
+    if seed % DATABASE_EVERY != DATABASE_EVERY - 1:
+        return setup
+    draw = random.Random(f"database {seed}")
+    return replace(setup, database=1.0, writer=float(draw.random() < 0.5), empty=float(draw.random() < 0.15))
+
+
 def draw_operations(seed: int, count: int | None = None) -> Plan:
     """Generate a plan with one to four episodes. With `count`, the cluster begins with that many servers."""
     draw = random.Random(f"operator {seed}")
@@ -166,7 +177,7 @@ def draw_operations(seed: int, count: int | None = None) -> Plan:
     members = list(range(1, 1 + (count or {"voter": 3, "three": 3, "five": 5}.get(layout, 2))))
     fence = layout == "fenced pair" or (layout != "pair" and draw.random() < 0.4)
     flags = fence, layout == "device", draw.random() < 0.25, draw.random() < 0.5, draw.random() < 0.3
-    story = _Story(draw, members, Setup(*map(float, flags)))
+    story = _Story(draw, members, _with_database(seed, Setup(*map(float, flags))))
     if layout == "voter":
         story.steps.append(Step(0.0, "voter", (draw.choice("133"), draw.choice(VOTER_FILES))))
     reboot, story.at = draw_late_boots(seed, members, story.at)

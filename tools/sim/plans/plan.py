@@ -234,6 +234,12 @@ class Setup:
     """1 if the operator takes the last alternative that is possible, instead of the first."""
     shared: float = 0.0
     """1 if a node reaches the fence devices through the same cable as the other nodes."""
+    database: float = 0.0
+    """1 adds a replicated service whose agent elects as MariaDB's does."""
+    writer: float = 0.0
+    """1 if that service's primary commits rows."""
+    empty: float = 0.0
+    """1 if that service's servers begin without a transaction."""
 
 
 @dataclass(frozen=True)

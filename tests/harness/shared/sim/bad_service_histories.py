@@ -30,7 +30,7 @@ from aisexec_tools.sim.checkers import (
 from aisexec_tools.sim.checkers.guard_rules import CHECKERS as GUARD_CHECKERS
 from aisexec_tools.sim.checkers.registry import Checker
 from aisexec_tools.sim.cluster import notifier
-from aisexec_tools.sim.cluster.agents import DETACHED, FOLLOWS, OLD_PARAMETERS
+from aisexec_tools.sim.cluster.agents import COMMITTED, DETACHED, FOLLOWS, HAS_ROWS, OLD_PARAMETERS
 from aisexec_tools.sim.cluster.components import IN_MAINTENANCE
 from aisexec_tools.sim.cluster.history import (
     Answered,
@@ -58,6 +58,7 @@ from aisexec_tools.sim.cluster.stall_sample import STALLS, LineSample
 from aisexec_tools.sim.operations.logbook import Command, Outage, Refusal
 from aisexec_tools.sim.plans.plan import Votes
 from aisexec_tools.sim.services import amf, ckpt, clm, evs, evt, lck, msg
+from aisexec_tools.sim.services.amf import kept_rows
 from aisexec_tools.sim.services.amf.cluster import DISK_KEY, FILES, WITH_UNIT
 from aisexec_tools.sim.services.amf.snapshot import AmfSnapshot
 from aisexec_tools.sim.services.ckpt import failover
@@ -686,6 +687,9 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("promoted with a relay log", amf.relay_log.check, instead(PROMOTED, PROMOTED, FOLLOWING)),
     ("detached from a running primary", amf.relay_log.check,
      instead(PROMOTED, PROMOTED, FOLLOWING, FOLLOWING._replace(event=DETACHED))),
+    ("promoted without a replicated row", kept_rows.check,
+     adding(Notified(8.0, A, 0, COMMITTED, ("db", "row", True, True)),
+            Notified(9.0, A, 0, HAS_ROWS, ("db", frozenset())))),
     ("two actions at once", amf.one_action.check,
      instead(DEMOTED, DEMOTED, *[DEMOTED._replace(event="acted")] * 2)),
     ("promoted after it was off", amf.current.check,

@@ -10,7 +10,7 @@ from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.records import STANDBY
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
-from aisexec_ipc.status.advice import NO_ADVICE, Act, Advice, act, aisctl
+from aisexec_ipc.status.advice import NO_ADVICE, Act, Advice, Condition, Step, act, aisctl
 from aisexec_ipc.status.health import abbreviate
 
 BARRED: Final = "the agent bars its replica with a negative score"
@@ -25,13 +25,14 @@ def has_trouble(table: Table, unit: Unit, cause: TroubleCause) -> bool:
     return unit.nodeid in table.present and trouble is not None and trouble.cause is cause
 
 
-def _is_standby(table: Table, unit: Unit) -> bool:
+def is_standby(table: Table, unit: Unit) -> bool:
+    """Return True if a unit has confirmed the standby role."""
     return any(given.role is STANDBY and given.done for given in table.unit_assignments[unit.number].values())
 
 
 def is_barred(table: Table, unit: Unit) -> bool:
     """Return True if a unit runs a standby replica whose score is negative."""
-    return unit.replica is not None and _is_standby(table, unit) and table.is_barred_by_agent(unit)
+    return unit.replica is not None and is_standby(table, unit) and table.is_barred_by_agent(unit)
 
 
 def replica_problem(table: Table, unit: Unit) -> str:
@@ -47,7 +48,7 @@ def replica_problem(table: Table, unit: Unit) -> str:
         return f"its data {'is' if data is DataState.STALE else 'may be'} out of date"
     if table.lacks_disk_for_promotion(unit):
         return NO_DISK
-    is_unscored = _is_standby(table, unit) and table.score(unit) is None
+    is_unscored = is_standby(table, unit) and table.score(unit) is None
     return UNSCORED if is_unscored else "its replica cannot be promoted yet"
 
 
@@ -58,11 +59,22 @@ def repair_replica(table: Table, unit: Unit) -> Advice:
     is_late = has_trouble(table, unit, TroubleCause.NOT_FOLLOWING) or is_untold(table, unit)
     if unit.replica is None or not (is_late or is_barred(table, unit)):
         return NO_ADVICE
-    parameters = dict(unit.replica.env)
-    log = parameters.get("OCF_RESKEY_logfile") or parameters.get("OCF_RESKEY_log") or "the database's own log"
-    read = act(Act.REMOVE_CAUSE, unit.label, subject=f"if this lasts, look for the cause in {log}")
+    read = read_database_log(unit)
     restart = aisctl("service", "restart", f"{table.cluster.groups[unit.group].label}/{unit.label}")
     return Advice.of(read, restart) if is_late else Advice.of(read)
+
+
+def read_database_log(unit: Unit) -> Step:
+    """Return the step to look for the cause of a replica's problem in its own log."""
+    assert unit.replica is not None
+    parameters = dict(unit.replica.env)
+    log = parameters.get("OCF_RESKEY_logfile") or parameters.get("OCF_RESKEY_log") or "the database's own log"
+    return act(Act.REMOVE_CAUSE, unit.label, subject=f"if this lasts, look for the cause in {log}")
+
+
+def promote(group: Group, unit: Unit, *, given: Condition) -> Step:
+    """Return the step that overrides both the record of current replicas and the agent's scores."""
+    return aisctl("service", "promote", group.label, unit.node, "--accept-data-loss", given=given, risky=True)
 
 
 def switchover_by_hand(table: Table, group: Group) -> tuple[str, Advice] | None:

@@ -10,7 +10,7 @@ from aisexec.config.types.disks import is_kernel_name, source_of
 from aisexec.services.failover.amf.cluster.disks import MOUNT_ONCE
 from aisexec.services.failover.amf.health.nodes import end_maintenance
 from aisexec.services.failover.amf.health.progress import are_dependencies_coming
-from aisexec.services.failover.amf.health.replicas import NO_DISK, has_trouble
+from aisexec.services.failover.amf.health.replicas import NO_DISK, has_trouble, promote
 from aisexec.services.failover.amf.health.role_checks import without_leader
 from aisexec.services.failover.amf.health.service_facts import (
     NOT_BY_HAND,
@@ -28,6 +28,7 @@ from aisexec.services.failover.amf.health.targets import (
     remedy,
     repair_shortfall,
 )
+from aisexec.services.failover.amf.health.unscored import awaits_score
 from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.messages import FIT, Shortfall, TroubleCause
 from aisexec.services.failover.amf.names import service_of, short_name
@@ -35,7 +36,7 @@ from aisexec.services.failover.amf.table.records import ACTIVE, Phase
 from aisexec.services.failover.amf.table.state import Table, has_single_active
 from aisexec.services.failover.amf.table.switchovers import awaits_successor
 from aisexec_ipc.layouts.amf import Presence
-from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Condition, Fact, Step, act, aisctl
+from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Condition, Fact, act
 from aisexec_ipc.status.health import Health, abbreviate
 
 UNDECIDED: Final = (
@@ -267,7 +268,7 @@ def _lacks_data(service: ServiceFacts) -> Verdict | None:
         return None
     is_lost = Condition(Fact.DATA_LOST, tuple(view.named([nodeid]) for nodeid in sorted(awaited)))
     bring_back = remedy(view, [unit for unit in service.units if unit.nodeid in awaited])
-    advice = bring_back | Advice.of(_promote(group, usable[0], given=is_lost))
+    advice = bring_back | Advice.of(promote(group, usable[0], given=is_lost))
     reason = f"No replica is promoted, because {view.named(awaited)} may have newer data."
     return Verdict(Health.FAILED, reason, advice, since=service.lost_since(awaited))
 
@@ -285,12 +286,8 @@ def _choose_replica(group: Group, units: Iterable[Unit]) -> Advice:
     """Return the advice to promote whichever of these units has the newest data."""
     advice = NO_ADVICE
     for unit in units:
-        advice |= Advice.of(_promote(group, unit, given=Condition(Fact.NEWEST, (unit.node,))))
+        advice |= Advice.of(promote(group, unit, given=Condition(Fact.NEWEST, (unit.node,))))
     return advice
-
-
-def _promote(group: Group, unit: Unit, *, given: Condition) -> Step:
-    return aisctl("service", "promote", group.label, unit.node, "--accept-data-loss", given=given, risky=True)
 
 
 def _unassigned(service: ServiceFacts, since: float | None) -> Verdict:
@@ -304,6 +301,8 @@ def _unassigned(service: ServiceFacts, since: float | None) -> Verdict:
         return Verdict(Health.FAILED, reason, remedy(service.view, service.units) or service.why, since=since)
     is_permitted = table.permits(service.instance.number)
     if not is_permitted and (verdict := awaits_release(service, table.nodes_of(service.group))):
+        return verdict
+    if is_permitted and not awaits_successor(table, service.group) and (verdict := awaits_score(service)):
         return verdict
     what = "no replica has been promoted" if service.units[0].replica else "no node has been assigned"
     reason = f"It is not running: {what} yet."

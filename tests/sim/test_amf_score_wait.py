@@ -1,0 +1,171 @@
+"""After a minute without a score, the status explains the wait, and its next step ends it."""
+
+import json
+
+import pytest
+
+from aisexec.services.failover.amf.health.unscored import RISK, SCORE_WAIT
+from aisexec_ipc.status.advice import Act, Fact
+from aisexec_ipc.status.health import ClusterHealth, Health
+from aisexec_tools.sim.cluster.electing_agent import AGENT
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.operations.logbook import Recovery
+from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.services.amf import kept_rows
+from tests.conftest import variant
+from tests.golden.failover.script import perform
+from tests.golden.failover.world import World
+
+pytestmark = pytest.mark.tier("ci")
+
+MINUTE = f"run {SCORE_WAIT + 15}"
+WAITED = "It has waited more than a minute for the agent to score a current replica."
+OTHER_AGENT = "ocf:sim:Database"
+
+
+@pytest.fixture
+def world():
+    world = World()
+    with world.recording():
+        yield world
+        kept_rows.check(world.site.history)
+
+
+def play(world, *commands):
+    for command in commands:
+        perform(world, command)
+
+
+def boot(world, count, agent=AGENT, *commands, roles="standby = all"):
+    play(world, f"service db: agent = {agent}; {roles}", f"nodes {count}", *commands, "ready")
+
+
+def aisctl(world, *words):
+    return world.terminal.run(world.site.running[-1], "aisctl", *words)
+
+
+def status(world):
+    return ClusterHealth.from_json(json.loads(aisctl(world, "status", "--json").output)).services[0]
+
+
+def promote(node):
+    return ("aisctl", "service", "promote", "db", node, "--accept-data-loss")
+
+
+def ways_out(world):
+    return [step.argv or (step.act, *step.nodes) for step in status(world).advice.steps]
+
+
+def follow(world, argv):
+    command = aisctl(world, *argv[1:])
+    assert command.status == 0, command.errors
+    play(world, "settle")
+    return status(world).active
+
+
+def test_any_agent_gets_a_minute(world):
+    boot(world, 2, OTHER_AGENT, "score node1 none", "score node2 none")
+    play(world, "run 35")
+    assert status(world).reason == "It is not running: no replica has been promoted yet."
+    play(world, "run 15")
+    service = status(world)
+    assert service.reason == f"{WAITED} Current: node1, node2. Scored: none. {RISK}"
+    assert ways_out(world) == [promote("node1"), promote("node2")]
+    assert all(step.may_lose_data and step.requires[0].fact is Fact.NEWEST for step in service.advice.steps)
+    assert service.in_transition, "`service start` must go on waiting for a slow agent"
+    why = aisctl(world, "service", "why", "db").output
+    assert service.reason in why
+    assert service.next_step in why
+    assert follow(world, promote("node2")) == ("node2",)
+
+
+def test_minute_begins_when_the_last_current_replica_has_started(world):
+    play(world, f"service db: agent = {OTHER_AGENT}; standby = all; start = 5min", "nodes 2")
+    play(world, "score node1 none", "score node2 none", "slow node2 start 90", "run 85")
+    assert not status(world).advice.may_lose_data
+    play(world, "run 45")
+    assert not status(world).advice.may_lose_data
+    play(world, "run 30")
+    assert status(world).advice.may_lose_data
+
+
+def test_stale_replica_with_a_score_is_named_but_not_offered(world):
+    boot(world, 3, OTHER_AGENT, "score node1 10", "score node2 5", "score node3 none")
+    play(world, "aisctl node standby node2", "settle", "aisctl service stop db", "score node1 -1")
+    play(world, "aisctl node unstandby node2", "aisctl service start db --no-wait", MINUTE)
+    reason = status(world).reason
+    assert "Current: node1 (last primary, negative score), node3. Scored: node2 (stale)." in reason
+    assert ways_out(world) == [promote("node1"), promote("node3")]
+
+
+def test_absent_stale_replica_of_another_agent_is_not_asked_for(world):
+    boot(world, 3, OTHER_AGENT, "score node1 10", "score node2 none")
+    play(world, "shut-down node3", "settle", "aisctl service stop db", "score node1 -1")
+    play(world, "aisctl service start db --no-wait", MINUTE)
+    assert ways_out(world) == [promote("node1"), promote("node2")]
+
+
+def test_several_primaries_get_no_command_that_would_be_refused(world):
+    boot(world, 2, OTHER_AGENT, "score node1 none", "score node2 none", roles="promoted = all")
+    play(world, MINUTE)
+    assert status(world).reason.startswith(WAITED)
+    assert ways_out(world) == [(Act.REMOVE_CAUSE, "node1")]
+
+
+@pytest.mark.parametrize("count", [2, variant(3)])
+def test_fresh_mariadb_names_the_cause_and_the_command(world, count):
+    boot(world, count, f"{AGENT} empty=1")
+    play(world, MINUTE)
+    service = status(world)
+    assert (service.state, service.in_transition) == (Health.FAILED, False)
+    assert "The agent has published no GTID" in service.reason
+    assert follow(world, ways_out(world)[0]) == ("node1",)
+
+
+def test_replica_that_completes_the_election_comes_before_a_forced_promotion(world):
+    boot(world, 3)
+    play(world, "aisctl node standby node3", "power-off node1", MINUTE)
+    reason = status(world).reason
+    assert "Current: node1 (last primary, absent), node2 (GTID 0-1-1). Scored: none." in reason
+    unstandby = ("aisctl", "node", "unstandby", "node3")
+    assert ways_out(world) == [unstandby, (Act.BRING_BACK, "node1"), promote("node2")]
+    assert follow(world, unstandby) == ("node2",)
+
+
+def test_absent_node_is_not_asked_for_once_mariadb_has_scored_a_stale_replica(world):
+    boot(world, 3)
+    stale, last, lagging = (node.electing.database() for node in world.agents)
+    play(world, "aisctl service move db node2", "aisctl node standby node1", "settle")
+    lagging.source = ""
+    last.write()
+    stale.rows = list(last.rows)
+    play(world, "aisctl service stop db", "aisctl node unstandby node1", "aisctl service start db --no-wait")
+    play(world, "settle", "shut-down node3", MINUTE)
+    reason = status(world).reason
+    assert "Scored: node1 (stale, GTID 0-2-2). The agent does not elect again" in reason
+    assert ways_out(world) == [promote("node2")]
+    assert follow(world, promote("node2")) == ("node2",)
+
+
+def test_node_that_is_asked_for_after_an_orderly_shutdown_ends_the_wait(world):
+    boot(world, 3)
+    for name in "node1", "node2", "node3":
+        play(world, f"shut-down {name}", "settle")
+    play(world, "power-on node1", "power-on node2", MINUTE, "settle")
+    assert ways_out(world)[0] == (Act.BRING_BACK, "node3")
+    play(world, "power-on node3", "settle")
+    assert status(world).active
+
+
+def test_member_of_the_previous_release_changes_nothing(world):
+    play(world, f"service db: agent = {AGENT} empty=1; standby = all", "nodes 2")
+    world.node("node1").is_previous_release = True
+    play(world, "ready", MINUTE)
+    assert follow(world, ways_out(world)[0]) == ("node1",)
+
+
+def test_simulated_operator_follows_the_advice():
+    outcome = run(parse("seed 1\nnodes 1 2\ninit fence=1 database=1 writer=1 empty=1\nheal 0\n"))
+    assert not outcome.violation
+    first = next(entry for entry in outcome.history.logbook if isinstance(entry, Recovery))
+    assert first.steps[-1].endswith("aisctl service promote sql node1 --accept-data-loss")
