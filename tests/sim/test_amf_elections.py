@@ -174,3 +174,19 @@ def test_standby_is_accepted_with_enough_replicas_or_none(world, count, nodes, s
         assert aisctl(world, f"node standby node{number}").status == 0
         play(world, "settle")
     assert primaries(world) == successors
+
+
+@pytest.mark.parametrize("count", [2, 3])
+def test_service_is_healthy_while_enough_replicas_would_elect(world, count):
+    boot(world, count)
+    assert aisctl(world, "status").status == 0
+    assert "the agent would elect the next primary of db" in aisctl(world, "node what-if node1").output
+
+
+def test_service_is_degraded_while_too_few_replicas_would_elect(world):
+    boot(world, 3)
+    play(world, "aisctl node standby node3", "settle")
+    status = " ".join(aisctl(world, "status").output.split())
+    assert "no failover target (node2: the agent needs 2 running replicas to elect, and has 1" in status
+    assert "aisctl node unstandby node3" in status
+    assert "would elect" not in aisctl(world, "node what-if node1").output

@@ -8,6 +8,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Kind, Node, Unit
 from aisexec.services.failover.amf.admin.why_replicas import data_note
+from aisexec.services.failover.amf.health.replicas import replica_problem
 from aisexec.services.failover.amf.messages import FIT, TroubleCause
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.table.promotions import is_demoted
@@ -109,7 +110,8 @@ def _unfitness(table: Table, unit: Unit) -> str:
 
 def _note(table: Table, unit: Unit, assignment: Assignment) -> str:
     is_standby_replica = unit.replica is not None and assignment.role is STANDBY and assignment.done
-    is_barred = is_standby_replica and (table.score(unit) is None or data_note(table, unit))
+    lacks_score = is_standby_replica and table.score(unit) is None and replica_problem(table, unit)
+    is_barred = lacks_score or (is_standby_replica and data_note(table, unit))
     unpromotable = "cannot take over now" if is_barred else ""
     return "; ".join(filter(None, (_unfitness(table, unit), unpromotable, current_note(table, unit))))
 
