@@ -32,7 +32,7 @@ ELSEWHERE = {
     "coming-from-pacemaker": "tests/drop_in/test_agents.py and tests/unit/tools/test_amf_import.py",
     "etcd-gateway": "tests/cluster/test_pages.py",
     "storage": "tests/vm/test_drbd.py",
-    "recipes": "tests/drop_in/test_recipes.py",
+    "recipes": "tests/drop_in/test_recipes.py and test_mariadb_recipe.py",
     "gfs2": "tests/vm/test_gfs2.py",
     "kubernetes": "tests/drop_in/test_kubernetes.py",
     "maintenance": "tests/cluster/test_deployment.py",

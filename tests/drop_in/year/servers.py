@@ -27,10 +27,17 @@ OUTLETS = "/mnt/outlets"
 
 
 class Servers:
-    """Three Debian machines of a kind that tests/drop_in/debian.py lists."""
+    """Debian machines of a kind that tests/drop_in/debian.py lists."""
 
     def __init__(
-        self, directory: Path, package: Path, kind: str, undo: ExitStack, links: int = 1, release: str = "12"
+        self,
+        directory: Path,
+        package: Path,
+        kind: str,
+        undo: ExitStack,
+        links: int = 1,
+        release: str = "12",
+        names: tuple[str, ...] = (*PAIR, SPARE),
     ) -> None:
         """A second link, on eth1, stands for the direct cable. Clients and replication use eth0."""
         self._links = range(links)
@@ -38,9 +45,9 @@ class Servers:
         self.fenced: list[str] = []
         """The machines that the outlets have switched off while they were running."""
         self._power = threading.RLock()
-        self.outlets = outlets.Outlets(directory / "outlets", (*PAIR, SPARE), self._fence)
+        self.outlets = outlets.Outlets(directory / "outlets", names, self._fence)
         shared = {OUTLETS: self.outlets.directory}
-        site = Site(release, directory, (*PAIR, SPARE), package, kind, shared, links)
+        site = Site(release, directory, names, package, kind, shared, links)
         undo.callback(site.close)
         undo.enter_context(self.outlets)
         self.network = site.network
