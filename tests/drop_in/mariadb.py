@@ -34,6 +34,9 @@ for row in $(seq $(($(tail -1 /root/tried) + 1)) 100000); do
 done
 """
 
+LOCK_TIME = 30
+BACKUP = f"systemd-run --collect mariadb -e 'lock tables d.t read; do sleep({LOCK_TIME})'"
+
 EVIDENCE = r"""
 aisctl status || :
 aisctl service why db || :

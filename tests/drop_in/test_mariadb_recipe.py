@@ -7,7 +7,7 @@ import time
 import pytest
 
 from aisexec.services.failover.amf.health.replicas import UNSCORED
-from tests.drop_in.mariadb import Database, machines
+from tests.drop_in.mariadb import BACKUP, Database, machines
 from tests.drop_in.year.servers import PAIR, SPARE
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(1800)]
@@ -117,6 +117,13 @@ class TestThreeServers:
     @each_order("primary", "replica1", "replica2")
     def test_comes_back_after_a_shutdown_and_a_crash(self, database, order, has_writer):
         play(database, order, has_writer)
+
+    def test_replica_that_has_received_most_takes_over_although_it_has_applied_least(self, database):
+        settle(database)
+        database.servers[database.replicas()[-1]].run(BACKUP)
+        database.await_writes(LAG)
+        crash_primary(database)
+        settle(database)
 
     def test_standby_of_the_primary_is_refused_if_too_few_replicas_would_elect(self, database):
         settle(database)

@@ -14,11 +14,8 @@ from tests.harness.released import PREVIOUS
 
 pytestmark = pytest.mark.timeout(3600)
 
-LOCK_TIME = 30
 LAG = 50
 """The acknowledged rows that the replica has not applied when the primary goes away."""
-
-BACKUP = f"systemd-run --collect mariadb -e 'lock tables d.t read; do sleep({LOCK_TIME})'"
 
 
 class Database(mariadb.Database):
@@ -31,7 +28,7 @@ class Database(mariadb.Database):
 
     def let_replica_lag(self):
         replica = other(self.primary())
-        self.servers[replica].run(BACKUP)
+        self.servers[replica].run(mariadb.BACKUP)
         self.wait(lambda: len(self.acknowledged() - self.rows(replica)) >= LAG)
 
     def play(self, rounds, remove, bring_back):
