@@ -176,7 +176,7 @@ class Amf(Service):
         self._failback = FailbackTimers(context, status, send)
 
         # The calls of OCF agents and SA-aware components.
-        self._attributes: AttributeRequests = AttributeRequests(context, status, send, self._replicas)
+        self._attributes: AttributeRequests = AttributeRequests(context, status, send, self._replicas, local)
         self._tracking = Tracking(context, status)
         self._requests = Requests(context, local, self._tracking)
 

@@ -9,11 +9,13 @@ returns, that replica will not be promoted, so the primary can continue alone.
 from __future__ import annotations
 
 from aisexec.services.base.service import Client, Context
+from aisexec.services.failover.amf.api.early_gtid import is_early_gtid
 from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.limits import ATTRIBUTE_BYTES_MAX
 from aisexec.services.failover.amf.messages import RestoreAttribute, Send, SetAttribute
 from aisexec.services.failover.amf.names import decode_name
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.attributes import (
     ATTRIBUTES_FILE,
     Attribute,
@@ -30,11 +32,14 @@ from aisexec_ipc.layouts.amf import AmfRequest, AttributeOperation, Scope, pack_
 class AttributeRequests:
     """Serves the attribute requests of this node's agents, and persists the persistent attributes."""
 
-    def __init__(self, context: Context, status: NodeStatus, send: Send, keeper: ReplicaKeeper) -> None:
+    def __init__(
+        self, context: Context, status: NodeStatus, send: Send, keeper: ReplicaKeeper, local: LocalUnits
+    ) -> None:
         self._context = context
         self._status = status
         self._send = send
         self._keeper = keeper
+        self._local = local
         self._own = unpack_attributes(context.machine.load(ATTRIBUTES_FILE))
         """All persistent attributes, and the transient ones that local agents have set for this node."""
         self._last_request = 0
@@ -82,6 +87,10 @@ class AttributeRequests:
 
     def _write(self, client: Client, key: AttributeKey, value: str | None) -> None:
         is_own = key.nodeid == self._context.nodeid and not key.persistent
+        units = (runner.unit for runner in self._local.runners.values())
+        if is_own and value is not None and any(is_early_gtid(unit, key.name) for unit in units):
+            self._respond(client.id, CsError.OK)
+            return
         if is_own:
             self._own[key] = Attribute(value, self._context.wall_time)
         if self._reaches_all:
