@@ -11,7 +11,7 @@ the order leads through TARGET, which has a job at shutdown, but none in a resta
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -43,6 +43,15 @@ STORAGE: Final = (
 GATEWAY: Final = "aisexec-gateway.service"
 """Services need it until they have stopped. Its unit file orders it only for a daemon that has TARGET."""
 
+SESSION: Final = """\
+[Unit]
+Description=Shutdown order of %i.scope
+BindsTo=%i.scope
+After=%i.scope
+IgnoreOnIsolate=yes
+"""
+"""The template of the targets that order login sessions."""
+
 RunTool = Callable[[Spawn, Callable[[Event], object]], object]
 
 
@@ -68,12 +77,11 @@ class DropIns:
         self._daemon = os.environ.get(UNIT_VARIABLE, "")
         self._name = f"zz-{self._daemon}.conf"
         """The file name. It sorts after override.conf, because the last `Restart=` counts."""
+        self._session_prefix = f"{self._daemon.removesuffix('.service').replace('@', '-')}-session@"
         self._units: dict[str, str] = {}
         """The unit of each component that has a drop-in."""
         self._start_timeouts: dict[str, float] = {}
         """The seconds that replace the start timeout of each unit that has extended it."""
-        self._sessions: frozenset[str] | None = None
-        """The scopes of the login sessions that have a drop-in, or None while an earlier guard's are left."""
         self._later_unit = self._daemon
         """The unit before which all others are ordered: TARGET, or a daemon that does not come after it."""
         self._must_ask = False
@@ -90,9 +98,9 @@ class DropIns:
         self._has_failed = False
 
     @property
-    def is_enabled(self) -> bool:
-        """False if the daemon's unit is unknown, so that nothing is written."""
-        return bool(self._daemon)
+    def daemon(self) -> str:
+        """The daemon's unit, or "" if that is unknown, so that nothing is written."""
+        return self._daemon
 
     @property
     def is_pending(self) -> bool:
@@ -132,19 +140,13 @@ class DropIns:
         self._is_stale = was_stale or not seconds
         self._reload_soon()
 
-    def set_sessions(self, scopes: Collection[str]) -> None:
-        """Give exactly these login sessions a drop-in.
+    def session_target(self, scope: str) -> str:
+        """Return the unit that orders a login session while it is active. `refresh` writes its template."""
+        return f"{self._session_prefix}{scope.removesuffix('.scope')}.target"
 
-        It stays during the server's stop. systemd ends a scope's stop job as soon as the scope is empty.
-        """
-        if not self._daemon or self._sessions == (wanted := frozenset(scopes)):
-            return
-        self._sessions = wanted
-        for path in self._directory.glob(f"session-*.scope.d/{self._name}"):
-            if path.parent.stem not in wanted:
-                _remove(path)  # systemd has forgotten that scope, so it need not reload
-        for scope in wanted:
-            self._order_unit(scope)
+    def remove_from_session(self, scope: str) -> None:
+        """Remove the drop-in that a guard of 1.12.0 has given to a login session."""
+        self._delete(self._path(scope))
         self._reload_soon()
 
     def refresh(self) -> None:
@@ -166,7 +168,6 @@ class DropIns:
             return
         self._units.clear()
         self._start_timeouts.clear()
-        self._sessions = frozenset()
         for path in self._directory.glob(f"*.d/{self._name}"):
             if path not in (self._path(self._daemon), self._path(TARGET)):
                 self._delete(path)
@@ -176,13 +177,12 @@ class DropIns:
         no_restart = "[Service]\nRestart=no\n" if unit.endswith(".service") else ""
         seconds = self._start_timeouts.get(unit)
         timeout = f"TimeoutStartSec={seconds:.0f}\n" if seconds else ""
-        self._write(unit, f"[Unit]\nBefore={self._later_unit}\n{no_restart}{timeout}")
+        self._write(self._path(unit), f"[Unit]\nBefore={self._later_unit}\n{no_restart}{timeout}")
 
     def _path(self, unit: str) -> Path:
         return self._directory / f"{unit}.d" / self._name
 
-    def _write(self, unit: str, text: str) -> None:
-        path = self._path(unit)
+    def _write(self, path: Path, text: str) -> None:
         content = f"# Written by aisexec-guard, see aisexec(8).\n{text}".encode()
         with suppress(OSError):
             if path.read_bytes() == content:  # a restart of the daemon needs no reload
@@ -241,9 +241,10 @@ class DropIns:
             for shown in parse_properties(event.output)
         )
         self._later_unit = TARGET if has_target else self._daemon
-        self._write(self._later_unit, f"[Unit]\nAfter={' '.join(STORAGE)} {GATEWAY}\n")
+        self._write(self._path(self._later_unit), f"[Unit]\nAfter={' '.join(STORAGE)} {GATEWAY}\n")
+        self._write(self._directory / self.session_target(""), f"{SESSION}Before={self._later_unit}\n")
         self._delete(self._path(self._daemon if has_target else TARGET))
-        for unit in (*self._units.values(), *(self._sessions or ())):
+        for unit in self._units.values():
             self._order_unit(unit)
 
     def _on_reload_ended(self, event: Exited) -> None:

@@ -19,6 +19,7 @@ from aisexec_guard.kernel.login_sessions import LoginSessions
 from aisexec_guard.kernel.loop import Loop
 from aisexec_guard.kernel.mounts import Mounts
 from aisexec_guard.kernel.record_file import RecordFile
+from aisexec_guard.kernel.session_order import SessionOrder
 from aisexec_guard.kernel.system_log import log_line
 from aisexec_guard.kernel.systemd import Systemd
 from aisexec_guard.kernel.unit_jobs import UnitJobs
@@ -54,7 +55,9 @@ class Kernel:
         self._unit_queries = [UnitQueries(loop, jobs, emit, prefix) for prefix in (SHOW, *SHOW_TIMEOUTS)]
         self._unit_watches = UnitWatches(systemd, self._report)
         unit_processes = UnitProcesses(lambda text: self._report(Notice(text)))
-        self._sessions = LoginSessions(loop, jobs, unit_processes, drop_ins, is_kept)
+        if drop_ins.daemon:
+            order = SessionOrder(jobs.spawn, drop_ins, lambda text: self._report(Notice(text)))
+            LoginSessions(loop, jobs, unit_processes, order, is_kept)
         self._links = Links(loop, addresses, self._report)
         self._watches = Watches(loop, self._report, jobs.will_report)
         jobs.on_reaped = self._watches.on_reaped

@@ -13,10 +13,10 @@ from glob import glob
 from typing import Final
 
 from aisexec_guard.kernel import cgroups
-from aisexec_guard.kernel.drop_ins import DropIns
 from aisexec_guard.kernel.jobs import Jobs
 from aisexec_guard.kernel.loop import Loop
 from aisexec_guard.kernel.processes import parent_of
+from aisexec_guard.kernel.session_order import Session, SessionOrder
 from aisexec_guard.kernel.unit_processes import UnitProcesses
 
 POLL_INTERVAL: Final = 1.0
@@ -34,38 +34,43 @@ def session_directories() -> list[str]:
 
 
 class LoginSessions:
-    """Gives a drop-in to each session of a service. A check's session has ended before that would help."""
+    """Orders each session of a service. A check's session has ended before that would help."""
 
     def __init__(
-        self, loop: Loop, jobs: Jobs, units: UnitProcesses, drop_ins: DropIns, is_kept: Callable[[int], bool]
+        self,
+        loop: Loop,
+        jobs: Jobs,
+        units: UnitProcesses,
+        order: SessionOrder,
+        is_kept: Callable[[int], bool],
     ) -> None:
         """`is_kept` returns True for a resource whose processes may be a service's."""
         self._loop = loop
         self._jobs = jobs
         self._units = units
-        self._drop_ins = drop_ins
+        self._order = order
         self._is_kept = is_kept
-        self._is_ours: dict[tuple[str, int], bool] = {}
-        """The verdicts by cgroup and inode, because a later session can get the same name."""
-        if drop_ins.is_enabled:
-            loop.call_later(POLL_INTERVAL, self._look)
+        self._is_ours: dict[Session, bool] = {}
+        loop.call_later(POLL_INTERVAL, self._look)
 
     def _look(self) -> None:
         self._loop.call_later(POLL_INTERVAL, self._look)
         known, self._is_ours = self._is_ours, {}
+        of_units = self._units.sessions()
         for directory in session_directories():
             with suppress(OSError):  # the session has just ended
                 session = directory, os.stat(directory).st_ino
-                is_ours = known[session] if session in known else self._judge(directory)
+                is_ours = directory in of_units or known.get(session)
+                if is_ours is None:
+                    is_ours = self._judge(directory)
                 if is_ours is not None:
                     self._is_ours[session] = is_ours
-        of_jobs = (directory for (directory, _), is_ours in self._is_ours.items() if is_ours)
-        self._drop_ins.set_sessions({*map(os.path.basename, (*of_jobs, *self._units.sessions()))})
+        self._order.set([session for session, is_ours in self._is_ours.items() if is_ours])
 
     def _judge(self, directory: str) -> bool | None:
         """Return True if a service has opened a session, or None if its processes have changed meanwhile.
 
-        A unit's descendants do not count here. Each login through a clustered sshd would cause a reload.
+        A unit's descendants do not count here. Each login through a clustered sshd would be ordered.
         """
         pids = cgroups.pids_in(directory)
         if self._units.follows_any(pids):

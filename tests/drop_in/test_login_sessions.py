@@ -1,5 +1,6 @@
 """At a shutdown, systemd leaves a server in a login session to the cluster, and ends other sessions early."""
 
+import re
 import time
 from contextlib import ExitStack
 
@@ -62,7 +63,19 @@ service db {
 }
 """
 
-DROP_INS = "ls -d /run/systemd/system/session-*"
+JOBS = """\
+service jobs {
+    run = sh -c "while :; do su - shop -c 'sleep 2; echo >>/tmp/jobs'; sleep 1; done"
+    nodes = alpha
+}
+"""
+
+# As GFS2 in fstab, with a stand-in for DLM. The dash gives the mount's unit a backslash.
+DLM = "[Unit]\nAfter=corosync.service\n[Service]\nExecStart=/bin/sleep infinity\n"
+FSTAB = "none /mnt/shared-disk tmpfs _netdev,x-systemd.requires=dlm.service 0 0"
+MOUNT = "mnt-shared\\x2ddisk.mount"
+
+TARGETS = "systemctl list-units --plain --no-legend --state=active 'corosync-session@*' | grep -o '^[^ ]*'"
 STEPS = ("unit", "program", "agent")
 
 
@@ -108,7 +121,7 @@ def prepare(machine):
 def await_order(machine):
     for name in STEPS:
         scope = f"$(grep -o 'session-.*' /proc/$(cat /tmp/{name}.pid)/cgroup)"
-        see(machine, f"systemctl show --property=Before {scope}", "corosync-services.target")
+        see(machine, f"systemctl is-active corosync-session@$(basename {scope} .scope).target")
 
 
 def shut_down(servers):
@@ -152,19 +165,60 @@ def test_sessions_do_not_delay_a_shutdown_in_maintenance(new_cluster, release):
     assert {f"{name} ends" for name in STEPS} <= set(shut_down(servers))
 
 
-def test_drop_ins_last_as_long_as_their_sessions(new_cluster):
+def test_jobs_in_sessions_cause_no_reload(new_cluster):
+    servers = new_cluster()
+    alpha = servers["alpha"]
+    reloads = "journalctl --no-pager --output=cat _PID=1 | grep -c ^Reloading"
+    apply(alpha, "amf.conf", SERVICES + JOBS)
+    see(alpha, "test -s /tmp/jobs")
+    before = alpha.run(f"rm /tmp/jobs; {reloads}")
+    see(alpha, "test $(wc -l </tmp/jobs) -ge 4")
+    assert alpha.run(reloads) == before
+    assert not alpha.run("systemctl list-units --no-legend --failed 'corosync*'").strip()
+    assert_shutdown_keeps_the_order(servers)
+
+
+def mount_after_the_daemon(machine):
+    machine.path("/etc/systemd/system/dlm.service").write_text(DLM)
+    machine.run(f"echo {FSTAB} >>/etc/fstab; systemctl daemon-reload")
+    machine.run("systemctl start /mnt/shared-disk remote-fs.target systemd-user-sessions")
+    apply(machine, "amf.conf", SERVICES + JOBS)  # A new session makes the guard search for a cycle at once.
+    see(machine, "journalctl --no-pager -u corosync", f"Add nofail to the options of {MOUNT}")
+
+
+def test_remote_mount_after_the_daemon_gives_a_warning_and_no_cycle(new_cluster):
+    servers = new_cluster()
+    alpha = servers["alpha"]
+    mount_after_the_daemon(alpha)
+    servers.shut_down("alpha")
+    servers.switch_on("alpha")
+    journal = alpha.run("journalctl --no-pager --output=cat _PID=1")
+    assert "Unmounted" in journal.partition("Mounted " + MOUNT)[2]
+    assert not re.findall(".*(?:ordering cycle|Found dependency).*", journal)
+
+
+def test_remote_mount_with_nofail_keeps_the_order(new_cluster):
+    servers = new_cluster()
+    alpha = servers["alpha"]
+    mount_after_the_daemon(alpha)
+    alpha.run("sed -i s/_netdev/_netdev,nofail/ /etc/fstab; systemctl daemon-reload")
+    await_order(alpha)
+    assert_shutdown_keeps_the_order(servers)
+
+
+def test_targets_last_as_long_as_their_sessions(new_cluster):
     """In two-node mode, the lease would not expire."""
     alpha = new_cluster(has_third_vote=True)["alpha"]
     await_order(alpha)
-    drop_ins = alpha.run(DROP_INS)
+    targets = alpha.run(TARGETS)
     alpha.run("systemctl restart corosync")
     see(alpha, "aisctl service why db", "active")
-    assert alpha.run(DROP_INS) == drop_ins
+    assert alpha.run(TARGETS) == targets
     alpha.run("aisctl service stop db")
-    see(alpha, f"! {DROP_INS}")
+    see(alpha, f"! {TARGETS}")
     alpha.run("aisctl service start db")
     await_order(alpha)
 
     alpha.run("systemctl kill --signal=STOP --kill-who=main corosync")  # The lease expires.
-    see(alpha, f"! {DROP_INS}")
+    see(alpha, f"! {TARGETS}")
     assert alpha.run("pgrep -c -x server").strip() == "1", "only the bystander is left"

@@ -173,16 +173,17 @@ def test_slow_reload_needs_no_lease(tmp_path, monkeypatch):
         guard.close()
 
 
-def test_only_a_new_session_causes_a_reload(upgraded):
-    upgraded.drop_ins.set_sessions({"session-c1.scope", "session-c2.scope"})
+def test_only_a_session_with_a_drop_in_of_1_12_0_causes_a_reload(upgraded):
+    template = upgraded.directory / "corosync-session@.target"
+    assert f"Before={TARGET}" in template.read_text().splitlines()
+    upgraded.drop_ins.remove_from_session("session-c2.scope")
+    assert not upgraded.drop_ins.is_pending
+    old = upgraded.directory / "session-c1.scope.d"
+    old.mkdir()
+    (old / "zz-corosync.service.conf").touch()
+    upgraded.drop_ins.remove_from_session("session-c1.scope")
     upgraded.answer(RELOAD)
-    assert upgraded.files()["session-c1.scope"] == ["[Unit]", f"Before={TARGET}"]
-    next_guard = Units(upgraded.directory)
-    next_guard.drop_ins.refresh()
-    next_guard.answer(SHOW_TARGET, WITH_TARGET)
-    next_guard.drop_ins.set_sessions({"session-c2.scope"})
-    assert not next_guard.drop_ins.is_pending
-    assert [name for name in upgraded.files() if name.endswith(".scope")] == ["session-c2.scope"]
+    assert not old.exists()
 
 
 def test_extended_start_timeout_waits_for_a_reload_and_ends_with_one(upgraded):

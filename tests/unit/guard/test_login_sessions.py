@@ -1,5 +1,6 @@
 """The guard tells the login sessions of services from all others. Directories stand for the cgroups."""
 
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -16,9 +17,9 @@ class Machine:
         self.directory, self.loop, self.ordered = directory, Loop(), None
         shims = {pid: SimpleNamespace(resource=pid) for pid in (SERVER_SHIM, CHECK_SHIM)}
         units = SimpleNamespace(sessions=list, follows_any=lambda pids: MAIN_PROCESS in pids)
-        drop_ins = SimpleNamespace(is_enabled=True, set_sessions=lambda new: setattr(self, "ordered", new))
+        order = SimpleNamespace(set=lambda new: setattr(self, "ordered", {Path(one).name for one, _ in new}))
         jobs = SimpleNamespace(children=shims)
-        login_sessions.LoginSessions(self.loop, jobs, units, drop_ins, lambda number: number == SERVER_SHIM)
+        login_sessions.LoginSessions(self.loop, jobs, units, order, lambda number: number == SERVER_SHIM)
 
     def look(self, **sessions):
         for name, pids in sessions.items():
