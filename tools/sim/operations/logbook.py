@@ -69,6 +69,8 @@ class Move(NamedTuple):
     target: int
     seconds: float
     needs_operator: bool
+    is_elected: bool = False
+    """True if `what-if` names no target, because the agent elects one."""
 
 
 class Outage(NamedTuple):

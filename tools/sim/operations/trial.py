@@ -21,6 +21,8 @@ OUTAGE: Final = 1.5
 AFTER_OUTAGE: Final = 7.0
 """Seconds for which the outage is watched. That covers a fence, and the end of a lease."""
 
+ELECTED: Final = "the agent would elect"
+
 OVERTIME: Final = 5.0
 """Seconds beyond a prediction for which a failover is awaited, to learn how late it is."""
 
@@ -44,6 +46,7 @@ def put_to_the_test(site: Site, plan: Plan, operator: Operator, terminal: Termin
             target.nodeid if (target := site.named(move["to"] or "")) else 0,
             move["seconds"] or 0.0,
             move["waits_for"] == "operator",
+            ELECTED in move["note"],
         )
         for move in json.loads(answer.output)["moves"]
     )
@@ -57,7 +60,9 @@ def put_to_the_test(site: Site, plan: Plan, operator: Operator, terminal: Termin
     site.do(node.destroy)
     slow = slowness(site, plan, is_fenced=site.history.has_fence)
     until = began + max((move.seconds for move in moves), default=0.0) + slow + OVERTIME
-    while site.now < until and not all(probes.host_of(move.service) for move in moves if move.target):
+    until += WATCH_TIMEOUT * any(move.is_elected for move in moves)
+    awaited = [move.service for move in moves if move.target or move.is_elected]
+    while site.now < until and not all(map(probes.host_of, awaited)):
         site.wait(0.5)
     site.history.logbook.append(Trial(began, site.now, node.nodeid, services, reading.health, moves, slow))
     return True
