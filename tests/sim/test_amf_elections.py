@@ -58,6 +58,13 @@ def power_cycle(world):
     play(world, *(f"power-on {name}" for name in names), "settle", "settle")
 
 
+def restart_all_daemons(world):
+    """The primary keeps running, and its score is lost with the table."""
+    play(world, "aisctl maintenance on", "settle")
+    play(world, *(f"restart-daemon {node.name} 3" for node in world.agents), "settle")
+    play(world, "aisctl maintenance off", "settle")
+
+
 def make_first_node_stale(world, count, agent=AGENT):
     """Let node2 take over. All nodes have the same rows, so the agent's next choice is node1."""
     boot(world, count, agent)
@@ -128,9 +135,9 @@ def test_missing_score_of_another_agent_is_not_overridden(world):
 
 
 @pytest.mark.parametrize("count", [2, 3])
-def test_replicas_do_not_elect_after_a_restart_of_the_primarys_daemon(world, count):
+def test_replicas_do_not_elect_after_a_restart_of_all_daemons(world, count):
     boot(world, count)
-    play(world, "restart-daemon node1", "settle", "settle")
+    restart_all_daemons(world)
     assert primaries(world) == nodes_with(world, "master-") == ["node1"]
     assert nodes_with(world, "-gtid") == []
     if count == 3:
@@ -143,7 +150,8 @@ def test_replicas_do_not_elect_after_a_restart_of_the_primarys_daemon(world, cou
 @pytest.mark.parametrize("end", ["crash node1 db", "aisctl node standby node1", "aisctl service restart db"])
 def test_placeholder_ends_with_the_primary(world, end):
     boot(world, 2)
-    play(world, "restart-daemon node1", "settle", end, "settle", "settle")
+    restart_all_daemons(world)
+    play(world, end, "settle", "settle")
     assert len(primaries(world)) == 1
     assert nodes_with(world, "master-") == primaries(world)
 

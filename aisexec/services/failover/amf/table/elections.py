@@ -108,8 +108,8 @@ def _is_promotable(table: Table, unit: Unit) -> bool:
 def correct_scores(table: Table, group: Group) -> None:
     """Leave the only score to the unit that is assigned ACTIVE, and no GTID to the next election.
 
-    A primary lacks the agent's score if the cluster or an operator has chosen it, and after a restart of its
-    daemon. Its placeholder keeps the replicas from electing until it has ceased to be a primary.
+    A primary lacks the agent's score if the cluster or an operator has chosen it, and after a restart of all
+    daemons. Its placeholder keeps the replicas from electing until it has ceased to be a primary.
 
     Without a primary, let the agent elect again if it has chosen a stale replica too early.
     """
