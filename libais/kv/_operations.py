@@ -7,7 +7,7 @@ from typing import Any, SupportsInt, TypeAlias
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Relation, Request, Target
-from libais._common import sa_types
+from libais._common import buffers
 from libais._common.finalizers import safe_in_finalizers
 from libais.kv import _expiry
 
@@ -22,7 +22,7 @@ def as_bytes(data: Data) -> bytes:
     if isinstance(data, str):
         return data.encode("utf-8", "surrogateescape")
     try:
-        return bytes(sa_types.as_bytes(data, "the store"))
+        return bytes(buffers.as_bytes(data, "the store"))
     except TypeError:
         raise TypeError(f"keys and values must be bytes or str, not {type(data).__name__}") from None
 
