@@ -126,7 +126,7 @@ def interruption_of(unit: LocalUnit) -> str:
             return f"{name} has not passed its check yet: {unit.env.first_check_problem}"
         if component.name not in unit.running or unit.starting is component:
             return f"{name} is not running"
-        if component.promotes and not (unit.role.may_write or unit.has_had_inherited_primary):
+        if component.promotes and not unit.role.may_write:
             return f"{name} is not promoted"
     # When the lease expires, the guard stops everything by itself, and reports that only when it has
     # finished. In mode STOP, components that seem to run may therefore be gone already.
