@@ -46,3 +46,11 @@ def test_replica_is_not_taken_for_a_primary_after_its_restart(world):
     inherit(world)
     play(world, "aisctl maintenance off", "ready", "aisctl service move db node2")
     assert interruption_of(unit_of(world, "node1")) == "Database is not promoted"
+
+
+@pytest.mark.parametrize("count", [2, 3])
+def test_replica_that_is_lost_beside_the_inherited_primary_becomes_stale(world, count):
+    inherit(world, new=f"{OLD}; stop = 9s", count=count)  # a changed parameter would mean other data
+    play(world, "power-off node2", "run 15")
+    table = engine(world, "node1").table
+    assert 2 not in table.replica_record(table.cluster.groups[0]).current
