@@ -93,12 +93,12 @@ def answer_after_demotion(unit: LocalUnit, answer: Callable[[], None]) -> None:
 
 def is_demotion_due(unit: LocalUnit) -> bool:
     """Return True if the unit's replica is promoted, but may be demoted within the timeouts of its tasks."""
-    if not unit.role.is_own_primary or unit.is_in_maintenance or unit.is_left_to_owner or _is_stuck(unit):
+    if not unit.role.may_write or unit.is_in_maintenance or unit.is_left_to_owner or _is_stuck(unit):
         return False
     wait = unit.neighbours.waits.get(unit)
     if wait is not None and wait.reason is not WaitReason.DEPENDENT:
         return False
-    is_changed = unit.components != unit.config.components
+    is_changed = bool(unit.inherited) or unit.components != unit.config.components
     is_withdrawn = not (unit.is_available and unit.is_assigned_active) or unit.lacks_dependency
     return is_changed or is_withdrawn or bool(unit.restart_note)
 
