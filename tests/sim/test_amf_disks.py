@@ -276,7 +276,7 @@ def test_replica_runs_but_is_not_promoted_while_its_mount_waits():
     assert waits(cluster)
     assert sorted(cluster.running("files", "drbd")) == others
     runners = [one for name in others for one in cluster.engine(name).local.runners.values()]
-    assert not any(one.unit.role.is_own_primary for one in runners)
+    assert not any(one.unit.role.may_write for one in runners)
     confirm_off(cluster, old, at=others[0])
     assert cluster.wait(lambda: cluster.running("files", "mount"), 5)
 

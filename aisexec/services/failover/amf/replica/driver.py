@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Set
 from typing import Final
 
 from aisexec.config.types.cluster import Component
@@ -27,9 +28,10 @@ NOTIFY_DELIVERY_TIME: Final = 1.0
 class ReplicaDriver(AgentDriver):
     """Runs all OCF agents of a unit. One that is neither promotable nor a clone gets no further actions."""
 
-    def __init__(self, env: UnitEnvironment, role: ReplicaRole) -> None:
+    def __init__(self, env: UnitEnvironment, role: ReplicaRole, inherited: Callable[[], Set[str]]) -> None:
         super().__init__(env)
         self._role = role
+        self._inherited = inherited
         self.preparing_for: list[str] | None = None
         """The primaries that the running `prepare` command was told of, or None if no such command runs."""
         self.view = OwnView(env)
@@ -103,14 +105,36 @@ class ReplicaDriver(AgentDriver):
         return demotion + super().stop_timeout(component)
 
     def stop(self, component: Component) -> Task:
+        return self._announce_stop(component, super().stop(component))
+
+    def stop_inherited(self, component: Component) -> Task:
+        stop = super().stop_inherited(component)
+        return self._announce_stop(component, stop) if self.has_notify_action(component) else stop
+
+    def _announce_stop(self, component: Component, stop: Task) -> Task:
         self._unwatch(component)  # an exit during the notification is no failure
         is_announced = yield from self._notify_before(component, "stop")
-        if not (problem := (yield from super().stop(component))):
+        if not (problem := (yield from stop)):
             self._forget_primaries(component)
             if self._role.owes_post_demote and component.promotes:
                 self._notify_after(component, "demote", is_announced=is_announced)
             self._notify_after(component, "stop", is_announced=is_announced)
         return problem
+
+    # An inherited replica. Only the guard's stop command has the parameters with which it runs.
+
+    def action_command(self, component: Component, action: Action, *, keeps: bool = False) -> Command:
+        return self._keep_old_stop(component, super().action_command(component, action, keeps=keeps))
+
+    def _keep_old_stop(self, component: Component, command: Command) -> Command:
+        is_inherited = command.ending and component.name in self._inherited()
+        return command._replace(ending=()) if is_inherited else command
+
+    def _can_reach(self, component: Component) -> Task:
+        """Return True unless the primary is inherited, and the agent's new parameters do not lead to it."""
+        if component.name not in self._inherited():
+            return True
+        return (yield from self._probe(component)).status in ocf.PROMOTED
 
     # The role.
 
@@ -123,6 +147,11 @@ class ReplicaDriver(AgentDriver):
                 self._role.apply(Change.FOUND_PRIMARY, component.name)
             elif probe.status in (*ocf.RUNNING, ocf.NOT_RUNNING):  # other results say nothing about the role
                 self._role.apply(Change.FOUND_UNPROMOTED)
+
+    def read_missing_metadata(self, component: Component) -> Task:
+        """Let a replica that has not been re-adopted take part in the notifications of its own stop."""
+        if component.name not in self._metadata and self._env.host.mode is Mode.RUN:
+            yield from self._read_metadata(component)
 
     def announce(self, component: Component, operation: str) -> Task:
         """Notify all replicas of an operation, for a caller that then passes `is_announced`."""
@@ -149,10 +178,16 @@ class ReplicaDriver(AgentDriver):
 
     def demote(self, component: Component) -> Task:
         """Demote a replica, which counts as promoted until that has succeeded."""
+        yield from self.read_missing_metadata(component)
+        # The probe comes first, because some agents demote in the notification.
+        can_reach = yield from self._can_reach(component)
         timeout = self._timeout(component, "demote", ocf.START_TIMEOUT)
         self._role.apply(Change.BEGIN_DEMOTION, component.name)
         self.is_prepared_for_demotion = False
         is_announced = yield from self._notify_before(component, "demote")
+        if not can_reach:  # the action could report success while the primary goes on writing
+            self._role.apply(Change.ACTION_SKIPPED)
+            return ""
         self._role.apply(Change.ACTION_BEGAN)
         result = yield from self._act(component, Action("demote", timeout), keeps=True)
         self._role.apply(Change.ACTION_ENDED)
@@ -192,7 +227,7 @@ class ReplicaDriver(AgentDriver):
         return check.period
 
     def _is_promoted(self, component: Component) -> bool:
-        return self._role.is_own_primary and component.name == self._role.name
+        return self._role.may_write and component.name == self._role.name
 
     def _clear_view(self, component: Component) -> None:
         if component.promotes:
@@ -240,7 +275,8 @@ class ReplicaDriver(AgentDriver):
         # It also makes the next daemon's actions wait. Otherwise a slow post-demote could outlast this
         # daemon, and end the replication that a later post-promote has set up.
         keeps = has_failed or notification.name == "post-demote"
-        return ocf.build_command(component, unit.node, action, variables, keeps=keeps), timeout
+        command = ocf.build_command(component, unit.node, action, variables, keeps=keeps)
+        return self._keep_old_stop(component, command), timeout
 
     def _notify_timeout(self, component: Component) -> float:
         """Return the timeout of the agent's notify action, or 0 if it has no such action."""

@@ -24,14 +24,14 @@ class Role(Enum):
     """From the decision to promote until the end of the action."""
     PROMOTION_FAILED = auto()
     PRIMARY = auto()
-    INHERITED_PRIMARY = auto()
-    """An earlier daemon has promoted the replica, and this one has to stop it for a new amf.conf."""
     ANNOUNCING_DEMOTION = auto()
     DEMOTING = auto()
     """The demote action runs. All replicas have had their notifications."""
     CONFIRMING_DEMOTION = auto()
     DEMOTION_FAILED = auto()
     """The replicas are owed post-demote, which follows the stop."""
+    OUT_OF_REACH = auto()
+    """The agent does not find an inherited primary with the new parameters, so only its stop can end it."""
 
 
 class Change(Enum):
@@ -41,12 +41,11 @@ class Change(Enum):
     BEGIN_DEMOTION = auto()
     ACTION_BEGAN = auto()
     ACTION_ENDED = auto()
+    ACTION_SKIPPED = auto()
     SUCCEEDED = auto()
     FAILED = auto()
     FOUND_PRIMARY = auto()
     """The guard or a monitor shows that the replica is, or may be, promoted."""
-    FOUND_INHERITED_PRIMARY = auto()
-    """The guard shows that, but the replica does not run as amf.conf describes it."""
     FOUND_UNPROMOTED = auto()
     """A probe or a stop shows that the replica is not promoted, or the guard has stopped everything."""
 
@@ -59,11 +58,11 @@ TRANSITIONS: Final[Mapping[tuple[Role, Change], Role]] = {
     (Role.PROMOTION_FAILED, Change.BEGIN_DEMOTION): Role.ANNOUNCING_DEMOTION,
     (Role.DEMOTION_FAILED, Change.BEGIN_DEMOTION): Role.ANNOUNCING_DEMOTION,  # maintenance postponed the stop
     (Role.ANNOUNCING_DEMOTION, Change.ACTION_BEGAN): Role.DEMOTING,
+    (Role.ANNOUNCING_DEMOTION, Change.ACTION_SKIPPED): Role.OUT_OF_REACH,
     (Role.DEMOTING, Change.ACTION_ENDED): Role.CONFIRMING_DEMOTION,
     (Role.CONFIRMING_DEMOTION, Change.SUCCEEDED): Role.UNPROMOTED,
     (Role.CONFIRMING_DEMOTION, Change.FAILED): Role.DEMOTION_FAILED,
     (Role.UNPROMOTED, Change.FOUND_PRIMARY): Role.PRIMARY,
-    (Role.UNPROMOTED, Change.FOUND_INHERITED_PRIMARY): Role.INHERITED_PRIMARY,
     (Role.PRIMARY, Change.FOUND_PRIMARY): Role.PRIMARY,
     (Role.PROMOTION_FAILED, Change.FOUND_PRIMARY): Role.PROMOTION_FAILED,
     (Role.DEMOTION_FAILED, Change.FOUND_PRIMARY): Role.DEMOTION_FAILED,
@@ -101,9 +100,9 @@ class ReplicaRole:
         return self._state is not Role.UNPROMOTED
 
     @property
-    def is_own_primary(self) -> bool:
-        """Like `may_write`, but only for a replica that this daemon has promoted or re-adopted."""
-        return self._state not in (Role.UNPROMOTED, Role.INHERITED_PRIMARY)
+    def can_be_demoted(self) -> bool:
+        """True if a demotion may begin."""
+        return (self._state, Change.BEGIN_DEMOTION) in TRANSITIONS
 
     @property
     def is_demoting(self) -> bool:
@@ -113,4 +112,4 @@ class ReplicaRole:
     @property
     def owes_post_demote(self) -> bool:
         """True if the replicas are to be told of the demotion once the stop has ended all writes."""
-        return self._state is Role.DEMOTION_FAILED
+        return self._state in (Role.DEMOTION_FAILED, Role.OUT_OF_REACH)

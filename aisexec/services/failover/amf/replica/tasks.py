@@ -130,7 +130,7 @@ class ReplicaTasks:
         replica = self._unit.replica
         if self._is_replica_unmonitored and replica and not self._is_stop_due():
             self._is_replica_unmonitored = False
-            if replica.name in self._unit.running:
+            if replica.name in self._unit.running - self._unit.inherited:
                 self._unit.checks.pause(replica)
                 self._unit.checks.schedule(replica)
 

@@ -115,9 +115,9 @@ class Follower:
             return
         if (stored := view.current) is None or not unit.runs_replica:
             return
-        if unit.role.is_own_primary and not stored.promoted:
+        if unit.role.may_write and not stored.promoted:
             view.on_promoted()
-        elif stored.promoted and not unit.role.is_own_primary:
+        elif stored.promoted and not unit.role.may_write:
             view.clear(is_notified=True)
 
     def _aim(self) -> None:

@@ -188,7 +188,7 @@ class Checks:
             return None
         if self._is_suspended():
             self._postponed[component.name] = component
-            if not component.promotes or self._role.is_own_primary:
+            if not component.promotes or self._role.may_write:
                 return None
             if not isinstance(event, TimerFired):  # only the role of a standby replica matters
                 if not event.timed_out:
