@@ -121,6 +121,36 @@ def test_last_primary_that_has_lost_its_data_is_not_promoted(world):
     assert primaries(world) == []
 
 
+def test_last_primary_that_was_restored_waits_beside_a_stale_replica_with_more_rows(world):
+    boot(world, 2)
+    database(world, "node1").write()
+    play(world, "shut-down node1", "settle", "settle", "shut-down node2", "settle")
+    database(world, "node2").rows.pop()
+    power_cycle(world)
+    play(world, "crash node1 db", "settle", "run 60")
+    assert primaries(world) == []
+    assert "aisctl service promote db node1 --accept-data-loss" in aisctl(world, "service why db").output
+    play(world, "aisctl service promote db node1 --accept-data-loss", "settle", "settle")
+    assert (primaries(world), len(database(world, "node2").rows)) == (["node1"], 2)
+
+
+@pytest.mark.parametrize(
+    ("stop", "start"),
+    [(["aisctl node standby node2", "settle"], ["aisctl node unstandby node2"]), (["crash node2 db"], [])],
+    ids=["stop", "crash"],
+)
+def test_gtid_from_before_a_start_does_not_promote_the_last_primary(world, stop, start):
+    make_first_node_stale(world, 3)
+    play(world, "power-off node2", "power-off node3", "run 1", "power-on node1", "power-on node2")
+    play(world, "settle", "settle")
+    assert nodes_with(world, "-gtid") == ["node1", "node2"]
+    play(world, *stop)
+    database(world, "node2").rows = []
+    play(world, *start, "settle", "power-on node3", "settle", "settle")
+    assert "node2" not in primaries(world)
+    assert database(world, "node1").rows == database(world, "node3").rows != []
+
+
 def test_last_primary_waits_beside_the_previous_release(world, previous_level):
     make_first_node_stale(world, 2)
     power_cycle(world)

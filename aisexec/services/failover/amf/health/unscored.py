@@ -10,7 +10,7 @@ from aisexec.services.failover.amf.health.replicas import is_standby, promote, r
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, latest_time, list_units
 from aisexec.services.failover.amf.health.targets import remedy
 from aisexec.services.failover.amf.health.view import Verdict
-from aisexec.services.failover.amf.table.elections import elects_by_gtid, published_gtid
+from aisexec.services.failover.amf.table.elections import elects_by_gtid, published_gtid, replicas_ahead
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec_ipc.status.advice import NO_ADVICE, Advice, Condition, Fact
 from aisexec_ipc.status.health import NAMED_MAX, Health, abbreviate
@@ -74,7 +74,11 @@ def _describe_wait(service: ServiceFacts, current: list[Unit], usable: list[Unit
     advice = remedy(service.view, helpful)
     if table.guards_replicas(group):
         sentences.append(RISK)
-        advice |= _force_promotion(service, sorted(usable, key=lambda unit: unit.nodeid != last))
+        offered = sorted(usable, key=lambda unit: unit.nodeid != last)
+        # The current replicas may have lost data, so a stale one with a higher GTID is a choice too.
+        ahead = (unit for unit in replicas_ahead(table, group, offered[0]) if unit not in current)
+        offered += [unit for unit in ahead if _is_usable(service, unit)]
+        advice |= _force_promotion(service, offered)
     else:
         advice |= Advice.of(read_database_log(usable[0]))  # `service promote` needs a single primary
     # Commands that wait for the service go on waiting for an agent that may merely be slow.

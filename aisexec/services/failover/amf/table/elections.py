@@ -7,6 +7,7 @@ docs/internals/replicas.md.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Set
 from typing import Final
 
@@ -18,12 +19,16 @@ from aisexec.services.failover.amf.table.fitness import Choice
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Presence
 
 GTID_SUFFIX: Final = "-gtid"
 """The suffix that turns a resource's name into the name of the attribute in which the agent publishes."""
 
 PLACEHOLDER_SCORE: Final = "1"
 """The score that the table gives a primary which has none. The agent itself gives 100."""
+
+_GTID: Final = re.compile(r"([0-9]+)-[0-9]+-([0-9]{1,20})")
+"""A GTID: the replication domain, the server's id, and a sequence number of 64 bits."""
 
 
 def elects_by_gtid(table: Table, group: Group) -> bool:
@@ -87,7 +92,29 @@ def by_election(table: Table, group: Group, choice: Choice) -> Choice:
     last = table.ties.units.get((group.number, table.replica_record(group).primary))
     if last is None or gtids.get(last.number) is None or len(set(gtids.values())) != 1:
         return choice
-    return choice._replace(scores={last.number: 0}) if _is_promotable(table, last) else choice
+    if not _is_promotable(table, last) or replicas_ahead(table, group, last):
+        return choice
+    return choice._replace(scores={last.number: 0})
+
+
+def replicas_ahead(table: Table, group: Group, unit: Unit) -> list[Unit]:
+    """Return the replicas that have published a higher GTID than a unit's, in any replication domain.
+
+    The record does not show that a current replica has lost data, as by a restore or by the truncation after
+    a crash. A stale one may then have the only copy of an acknowledged write.
+    """
+    own = _sequence_numbers(published_gtid(table, unit))
+    ahead = []
+    for other in (table.cluster.units[number] for number in group.units):
+        numbers = _sequence_numbers(published_gtid(table, other))
+        if any(number > own.get(domain, 0) for domain, number in numbers.items()):
+            ahead.append(other)
+    return ahead
+
+
+def _sequence_numbers(gtid: str | None) -> dict[str, int]:
+    """Return the sequence number of each domain in a list of GTIDs, such as `0-1-42,1-2-7`."""
+    return {domain: int(number) for domain, number in _GTID.findall(gtid or "")}
 
 
 def _awaits_gtid(table: Table, group: Group) -> bool:
@@ -105,6 +132,13 @@ def _is_promotable(table: Table, unit: Unit) -> bool:
     return _runs_as_standby(table, unit) and not is_barred
 
 
+def _starts_anew(table: Table, unit: Unit) -> bool:
+    """Return True if a replica is about to start or restarts, so that its data may differ from its GTID."""
+    presence = table.units[unit.number].presence
+    is_due = any(has.role is STANDBY and not has.done for has in table.unit_assignments[unit.number].values())
+    return presence is Presence.RESTARTING or (presence is Presence.UNINSTANTIATED and is_due)
+
+
 def correct_scores(table: Table, group: Group) -> None:
     """Leave the only score to the unit that is assigned ACTIVE, and no GTID to the next election.
 
@@ -116,9 +150,15 @@ def correct_scores(table: Table, group: Group) -> None:
     if not _may_correct(table, group):
         return
     attributes = table.attributes
+    units = [table.cluster.units[number] for number in group.units]
+    last = table.replica_record(group).primary
+    for unit in units:
+        # Another replica's GTID stays during a restart, because it may show that the last primary is behind.
+        if table.actives(group.instances[0]) or (unit.nodeid == last and _starts_anew(table, unit)):
+            attributes.withdraw(_key(unit, suffix=GTID_SUFFIX))
     primaries = {number for number, has in table.assignments_of(group) if has.role is ACTIVE}
     are_scores_void = bool(primaries) or _awaits_gtid(table, group)
-    for unit in (table.cluster.units[number] for number in group.units):
+    for unit in units:
         key = _key(unit, prefix=SCORE_PREFIX)
         score = attributes.value(key)
         if unit.number in primaries and score is None and not table.is_barred_by_agent(unit):
@@ -127,5 +167,3 @@ def correct_scores(table: Table, group: Group) -> None:
         # The agent writes no negative score, so that one is an operator's.
         if is_void and parse_score(score or "") >= 0 and not table.may_be_active(unit.number):
             attributes.withdraw(key)
-        if table.actives(group.instances[0]):
-            attributes.withdraw(_key(unit, suffix=GTID_SUFFIX))
