@@ -15,7 +15,7 @@ from aisexec.services.failover.amf.names import service_of
 from aisexec.services.failover.amf.runner.reachable import reachable
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.demotions import awaited_primary
-from aisexec.services.failover.amf.table.records import STANDBY
+from aisexec.services.failover.amf.table.records import QUIESCED, STANDBY
 
 POLL_INTERVAL: Final = 0.05
 """Seconds between two tests of whether a demotion has ended."""
@@ -25,11 +25,13 @@ POLL_INTERVAL: Final = 0.05
 
 
 def is_follower(unit: LocalUnit) -> bool:
-    """Return True if the unit runs a replica that the table shows as a standby."""
+    """Return True if the unit runs a replica that the table shows as a standby, or as demoted."""
     if not unit.runs_replica or unit.records.is_removed:
         return False
     is_standby = any(has.role is STANDBY and has.done for has in unit.assignments.values())
-    return is_standby and unit.env.host.table.has_replicas(unit.group)
+    # The old primary of a move stays quiesced during the promotion, and is then told to follow.
+    is_demoted = unit.is_running_standby and any(has.role is QUIESCED for has in unit.assignments.values())
+    return (is_standby or is_demoted) and unit.env.host.table.has_replicas(unit.group)
 
 
 def await_demotion(unit: LocalUnit) -> Task:
