@@ -6,7 +6,6 @@ import time
 
 import pytest
 
-from aisexec.services.failover.amf.health.replicas import UNSCORED
 from tests.drop_in.mariadb import BACKUP, Database, machines
 from tests.drop_in.year.servers import PAIR, SPARE
 
@@ -40,15 +39,10 @@ with_and_without_writer = pytest.mark.parametrize("has_writer", [False, True], i
 
 
 def settle(database):
-    """Start the writer, and wait until all replicas follow and the cluster knows it."""
+    """Start the writer, and wait until all replicas follow and the cluster is healthy."""
     database.start_writer()
     database.await_replication()
-
-    def is_known():
-        status, output = database.aisctl("status")
-        return status == 0 or output.count(UNSCORED) == len(database.nodes) - 1
-
-    database.wait(is_known)
+    database.wait(lambda: database.aisctl("status")[0] == 0)
 
 
 def assert_no_row_is_lost(database, event):
@@ -130,7 +124,7 @@ class TestThreeServers:
         primary, away = database.primary(), database.replicas()[-1]
         status, output = database.aisctl(f"node standby {away}")
         assert status == 0, output
-        database.wait(lambda: "degraded" in database.aisctl("status")[1])
+        database.wait(lambda: "db: degraded" in database.aisctl("status")[1])
 
         status, output = database.aisctl(f"node standby {primary}")
         print(output)
@@ -156,7 +150,7 @@ def test_status_names_the_command_that_promotes_a_server_with_an_empty_gtid(tmp_
         why = database.aisctl("service why db")[1]
         print(why)
         advice = re.search(r"aisctl (service promote db \w+(?: --[\w-]+)*)", why)[1]
-        status, output = database.aisctl(advice.replace("NODE", "alpha"))
+        status, output = database.aisctl(f"{advice} --yes")
         assert status == 0, output
         database.create_table()
         settle(database)
