@@ -70,7 +70,10 @@ class Database:
         self.nodes = [name for name in servers.machines if name != CLIENT]
         self.client = servers[CLIENT]
         self.client.path("/root/writer").write_text(WRITER)
-        self.client.run("echo 0 >/root/tried; touch /root/acknowledged; systemctl stop mariadb", TIMEOUT)
+        self.client.run("echo 0 >/root/tried; touch /root/acknowledged")
+        # A server that is stopped in the middle of its start can hang.
+        at_once(lambda name: servers[name].run("systemctl start mariadb", TIMEOUT), servers.machines)
+        self.client.run("systemctl stop mariadb", TIMEOUT)
 
         at_once(lambda name: servers.install(name, package), self.nodes)
         nodes = {name: servers[name] for name in self.nodes}

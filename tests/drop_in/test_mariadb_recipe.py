@@ -22,7 +22,8 @@ def cluster_of(nodes):
     """Return a fixture whose cluster is shared by the tests of a class."""
 
     @pytest.fixture(scope="class")
-    def database(self, tmp_path_factory):
+    @classmethod
+    def database(cls, tmp_path_factory):
         with machines(tmp_path_factory.mktemp("mariadb"), nodes) as servers:
             database = Database(servers)
             database.create_table()
