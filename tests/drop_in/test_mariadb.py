@@ -23,8 +23,6 @@ from tests.harness.wait import wait_until
 AGENTS = Path("/usr/lib/ocf/resource.d/heartbeat")
 PROVIDER = Path("/usr/lib/galera/libgalera_smm.so")
 TIMEOUT = 60.0
-NOT_SCORED = "the agent has not scored its replica"
-"""The agent mariadb scores a replica only when it has no primary."""
 
 pytestmark = [
     pytest.mark.skipif(shutil.which("mariadbd-safe") is None, reason="needs the package mariadb-server"),
@@ -229,7 +227,7 @@ def test_a_replica_becomes_the_primary(directory: Path) -> None:
         assert first is not None
         assert database.ask(first, "insert into d.t values (1)") is not None
         database.wait(*nodes, numbers="1")
-        assert_stays_healthy(*nodes, except_for=NOT_SCORED)
+        assert_stays_healthy(*nodes)
         lose_power(cluster, first)
         others = [node for node in nodes if node is not first]
         wait_until(lambda: primary(*others), TIMEOUT, database.logs)
@@ -240,8 +238,8 @@ def test_a_replica_becomes_the_primary(directory: Path) -> None:
         database.wait(*others, numbers="1,2")
         database.start_again(first)
         database.wait(*nodes, numbers="1,2")
-        assert_stays_healthy(*nodes, except_for=NOT_SCORED)
+        assert_stays_healthy(*nodes)
         second.stop()
         wait_until(lambda: primary(*nodes), TIMEOUT, database.logs)
         second.start()
-        assert_stays_healthy(*nodes, except_for=NOT_SCORED)
+        assert_stays_healthy(*nodes)

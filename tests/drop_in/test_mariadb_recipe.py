@@ -104,6 +104,14 @@ class TestTwoServers:
         """In the first case, both servers have the same rows, and the agent scores the stale one."""
         play(database, order, has_writer)
 
+    def test_loses_no_row_if_both_servers_crash_together(self, database):
+        settle(database)
+        database.servers.cut_power(*PAIR)
+        for name in PAIR:
+            database.servers.switch_on(name)
+        assert_no_row_is_lost(database, "crash of both")
+        settle(database)
+
 
 class TestThreeServers:
     database = cluster_of(THREE)

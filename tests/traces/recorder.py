@@ -22,6 +22,9 @@ import pytest
 VARYING = re.compile(r"(?<= at )0x[0-9a-f]+|/pytest-of-[^/]+/pytest-\d+/[^/']+")
 """Addresses of objects and temporary directories differ between two runs."""
 
+INTERRUPTED = 130
+"""The simulator's exit status after Ctrl-C or SIGTERM."""
+
 lines: list[str] = []
 
 
@@ -102,6 +105,8 @@ def record(order: dict[str, Any]) -> None:
     for profile, seed, file in order["seeds"]:
         simulate = importlib.import_module("aisexec_tools.sim.main").main
         status = simulate(["--profile", profile, "--seed", str(seed)])
+        if status == INTERRUPTED:  # the trace is incomplete, and must not be cached
+            sys.exit(status)
         save(file, {f"seed {seed}": take("failed" if status else "passed")})
     if files := order["tests"]:
         options = ["-q", "--tb=line", "--durations=1", "-p", "no:cacheprovider", *order["options"]]
