@@ -58,7 +58,8 @@ def servers(tmp_path, release):
         alpha = servers["alpha"]
         wait_for(alpha, "aisctl status")
         apply(alpha, "amf.conf", example)
-        wait_for(alpha, REPLICATED_WRITE)
+        # The agent notices the replica's link up to three seconds late. Until then, the replica is stale.
+        wait_for(alpha, f"{REPLICATED_WRITE} && aisctl status")
         yield servers
 
 
