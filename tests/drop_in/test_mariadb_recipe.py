@@ -105,11 +105,12 @@ class TestTwoServers:
         play(database, order, has_writer)
 
     def test_loses_no_row_if_both_servers_crash_together(self, database):
-        settle(database)
-        database.servers.cut_power(*PAIR)
-        for name in PAIR:
-            database.servers.switch_on(name)
-        assert_no_row_is_lost(database, "crash of both")
+        for _ in range(3):
+            settle(database)
+            database.servers.cut_power(*PAIR)
+            for name in PAIR:
+                database.servers.switch_on(name)
+            assert_no_row_is_lost(database, "crash of both")
         settle(database)
 
 
