@@ -23,6 +23,8 @@ FLOOR = "floor"
 """The name of the loop in tests.bench.floor."""
 SEALED = {BEFORE: "before-secauth", OURS: "aisexec-secauth"}
 """Names of the aisexec variants with `secauth: on`."""
+ON_KNET = {BEFORE: "before-knet", OURS: "aisexec-knet"}
+"""Names of the variants whose Python and gRPC clients use nodes on encrypted knet, instead of udpu."""
 
 NODES = 3
 DEFAULT_TOKEN = 3000

@@ -47,6 +47,7 @@ from tests.bench.plan import (
     MEMORY,
     MOVES,
     NODES,
+    ON_KNET,
     OURS,
     PACEMAKER,
     PREVIOUS,
@@ -218,7 +219,7 @@ class Bench:
             if lacking := systems.missing(kind):
                 progress(f"{kind} is left out: install {lacking}")
                 continue
-            checkout = self._effort.beside if kind == BEFORE else None
+            checkout = self._effort.beside if kind in (BEFORE, ON_KNET[BEFORE]) else None
             setup = {"defaults": part is Part.PAUSE, "single": part is Part.CALLS}
             try:
                 if kind == PREVIOUS:

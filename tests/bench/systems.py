@@ -20,11 +20,11 @@ from typing import NamedTuple
 
 from aisexec_tools.bench.figures import BenchError
 from aisexec_tools.lab import Host, Network, command
-from tests.bench.plan import BEFORE, ETCD, FLOOR, NATS, NODES, OURS, PACEMAKER, PREVIOUS, REDIS
+from tests.bench.plan import BEFORE, ETCD, FLOOR, NATS, NODES, ON_KNET, OURS, PACEMAKER, PREVIOUS, REDIS
 from tests.bench.ring import CLIENT_NICE, SUBNET
 from tests.drop_in import debian
 from tests.harness.cluster import Cluster, prefix
-from tests.harness.config_file import Settings
+from tests.harness.config_file import Settings, encryption
 from tests.harness.forking import AISCTL
 from tests.harness.node import python_of
 from tests.harness.wait import wait_until
@@ -113,7 +113,7 @@ PEERS = {
 
 def missing(kind: str) -> str:
     """Return what must be installed to measure a system, or "" if nothing is missing."""
-    if kind in (OURS, BEFORE, PREVIOUS):
+    if kind in (OURS, BEFORE, PREVIOUS, *ON_KNET.values()):
         return ""
     if kind == PACEMAKER:
         return debian.missing()
@@ -131,7 +131,13 @@ def start(
 
     With `single`, Redis has no replicas.
     """
-    return _peer(kind, directory, single) if kind in PEERS else _aisexec(directory, defaults, checkout)
+    if kind in PEERS:
+        return _peer(kind, directory, single)
+    settings = dataclasses.replace(SETTINGS, checkout=checkout)
+    if kind in ON_KNET.values():
+        totem = {**settings.totem, **encryption(directory)}
+        settings = dataclasses.replace(settings, transport="knet", totem=totem)
+    return _aisexec(directory, defaults, settings)
 
 
 @contextlib.contextmanager
@@ -163,14 +169,15 @@ def _peer(kind: str, directory: Path, single: bool) -> Iterator[System]:
 
 
 @contextlib.contextmanager
-def _aisexec(directory: Path, defaults: bool, checkout: Path | None) -> Iterator[System]:
-    with Cluster("a" * NODES, directory, dataclasses.replace(SETTINGS, checkout=checkout)) as cluster:
+def _aisexec(directory: Path, defaults: bool, settings: Settings) -> Iterator[System]:
+    with Cluster("a" * NODES, directory, settings) as cluster:
         if defaults:
             initialise(cluster, directory)
         for node in cluster.nodes.values():
             node.launch()
         cluster.wait_formed()
-        yield System(OURS, cluster.network, [node.pid for node in cluster.nodes.values()], checkout=checkout)
+        pids = [node.pid for node in cluster.nodes.values()]
+        yield System(OURS, cluster.network, pids, checkout=settings.checkout)
 
 
 def initialise(cluster: Cluster, directory: Path) -> None:

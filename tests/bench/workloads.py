@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from tests.bench import call_costs, check_perf, durable, durable_jobs, grpc_calls, library, others, pause
 from tests.bench.counts import Figures
-from tests.bench.plan import CHECKS, ETCD, NATS, PAUSE, PREVIOUS, REDIS, Effort, Part
+from tests.bench.plan import CHECKS, ETCD, NATS, ON_KNET, PAUSE, PREVIOUS, REDIS, Effort, Part
 from tests.bench.systems import System
 
 
@@ -88,6 +88,8 @@ def selected(effort: Effort, part: Part) -> dict[str, list[Workload]]:
         if workload.part is part and effort.selects(part, workload.name):
             has_previous = any(workload.name == one.name for one in (*GRPC_WORKLOADS, DURABLE_JOBS))
             previous = (PREVIOUS,) if has_previous and not effort.alone else ()
-            for kind in (*workload.peers[:most], *previous, *effort.versions):
+            has_knet = effort.transport == "knet" and part is not Part.PAUSE
+            on_knet = [ON_KNET[version] for version in effort.versions] if has_knet else []
+            for kind in (*workload.peers[:most], *previous, *effort.versions, *on_knet):
                 found.setdefault(kind, []).append(workload)
     return found
