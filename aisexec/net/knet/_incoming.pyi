@@ -73,10 +73,12 @@ class Receiver:
         others: list[Other],
         *,
         until_token: bool,
+        wait: bool = False,
     ) -> list[Received]:
         """Read a link's socket and return the completed frames with their senders, in order.
 
-        `seals` are tried in turn. `until_token` stops reading at a token.
+        `seals` are tried in turn. `until_token` stops reading at a token. `wait` blocks for the first
+        datagram, up to the socket's timeout.
         """
     def read(
         self,

@@ -220,7 +220,7 @@ cdef class Receiver:
         self.stopwatch = stopwatch
 
     def receive(self, Source source not None, bytearray buffer not None, int link, tuple seals, list others, *,
-                bint until_token):
+                bint until_token, bint wait=False):
         cdef Batch batch
         cdef list frames = []
         cdef list some
@@ -228,7 +228,7 @@ cdef class Receiver:
         cdef Py_ssize_t calls
         self.errnum = 0
         for calls in range(_calls_max):
-            sender = read_batch(source.fd, buffer, source.names, source.check_sender, False, &batch)
+            sender = read_batch(source.fd, buffer, source.names, source.check_sender, wait and not calls, &batch)
             if sender is None:
                 self.errnum = batch.errnum
                 break

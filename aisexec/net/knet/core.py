@@ -84,7 +84,7 @@ class Core:
         stopwatch: Callable[[], int] = lambda: 0,
     ) -> None:
         """`device_mtus` maps link numbers to interface MTUs. `stopwatch` gives nanoseconds for statistics."""
-        self._stopwatch = stopwatch
+        self.stopwatch = stopwatch
         self.stats = HandleStats()
         self.looped = LinkStats()
         """The counters of the loopback link to this node, which carries only frames."""
@@ -94,10 +94,10 @@ class Core:
         self.keys = Keys(settings.crypto, random)
         self.topology = Topology(settings, self.keys, self.notes)
         # The clock gives the first cycle, because a slow link may still hold an earlier daemon's fragments.
-        self._outgoing = Outgoing(settings.nodeid, int(now) % CYCLES)
-        self._unicast: tuple[int, list[bytes]] = 0, []
+        self.outgoing = Outgoing(settings.nodeid, int(now) % CYCLES)
+        self.last_unicast: tuple[int, list[bytes]] = 0, []
         """The target and the frames of the last unicast, to recognise a retransmission."""
-        self._retransmissions = RetransmissionDetector(settings.nodeid)
+        self.retransmissions = RetransmissionDetector(settings.nodeid)
         self._retransmit_rounds = 0
         """The number of calls of send() that have retransmitted broadcasts."""
         self.kept = KeptDatagrams(lambda frame, payload: self._batches([frame], 0, payload))
@@ -107,9 +107,9 @@ class Core:
         """The field max_ver of each node's last ping. libknet 1 leaves it at 0."""
         self.receiver = Receiver(settings.nodeid, self.topology.incoming, self._decompress, stopwatch)
         """Reads from the sockets. Its caller must call received() afterwards."""
-        self._opened = 0, 0
+        self.opened = 0, 0
         """The receiver's `count` and `elapsed` at the last call of received()."""
-        self.control = Control(self.topology, self.keys, lambda: self._outgoing.seq, self._send_packet, now)
+        self.control = Control(self.topology, self.keys, lambda: self.outgoing.seq, self._send_packet, now)
         self._unread: deque[Unread] = deque(maxlen=UNREAD_MAX)
         self._followed: set[str] = set()
         """The addresses that have sent packets with the new key, which this node does not send with yet."""
@@ -169,18 +169,18 @@ class Core:
 
     def send(self, frames: list[bytes], now: float, target: int = 0) -> list[Burst]:
         """Return the datagrams that carry the frames to `target`, or to all reachable nodes if it is 0."""
-        topology, before = self.topology, self._outgoing.seq
-        if target and (target, frames) == self._unicast:
+        topology, before = self.topology, self.outgoing.seq
+        if target and (target, frames) == self.last_unicast:
             # This is a retransmitted token. The active link may be at fault, so use all links that are up.
             bursts = self._over(topology.links_up(target), frames, target)
-        elif not target and (repeated := self._retransmissions.find(frames)):
+        elif not target and (repeated := self.retransmissions.find(frames)):
             bursts = self._retransmit(repeated)
             bursts += self._first_transmission([frame for frame in frames if frame not in repeated], 0)
         else:
             bursts = self._first_transmission(frames, target)
         if target:
-            self._unicast = target, frames
-        if before // PING_EVERY_FRAMES != self._outgoing.seq // PING_EVERY_FRAMES:
+            self.last_unicast = target, frames
+        if before // PING_EVERY_FRAMES != self.outgoing.seq // PING_EVERY_FRAMES:
             self.control.ping_all(now)
             self.kept.clear()  # before their sequence numbers are used again
         if now >= self.control.early:
@@ -247,7 +247,7 @@ class Core:
         payload = min(map(self.topology.payload_of, links))
         batches: list[Batch] = []
         for frame in frames:
-            batches += self.kept.batches(frame, payload, self._outgoing.seq)
+            batches += self.kept.batches(frame, payload, self.outgoing.seq)
         count, size = count_datagrams(batches), sum(len(data) for data, _ in batches)
         for link in links:
             link.stats.tx_data_packets += count
@@ -258,7 +258,7 @@ class Core:
         """Build the datagrams once and return a burst of them for each of the links."""
         if not links or not frames:
             return []
-        outgoing = self._outgoing
+        outgoing = self.outgoing
         count, size = outgoing.count, outgoing.size
         batches = self._batches(frames, target, self.topology.payload)
         count, size = outgoing.count - count, outgoing.size - size
@@ -277,13 +277,13 @@ class Core:
         return self._compressed(frames, target, payload, compression)
 
     def _sealed(self, frames: list[bytes], target: int, payload: int, compression: int = 0) -> list[Batch]:
-        outgoing = self._outgoing
+        outgoing = self.outgoing
         if self.keys.crypto is None:
             return outgoing.batches(frames, target, payload, self.keys.sealing, compression)
-        began, count, size = self._stopwatch(), outgoing.count, outgoing.size
+        began, count, size = self.stopwatch(), outgoing.count, outgoing.size
         batches = outgoing.batches(frames, target, payload, self.keys.sealing, compression)
         stats, count = self.stats, outgoing.count - count
-        stats.tx_crypt.add(self._stopwatch() - began, count)
+        stats.tx_crypt.add(self.stopwatch() - began, count)
         stats.tx_crypt_packets += count
         stats.tx_crypt_byte_overhead += outgoing.size - size - count * DATA.size - sum(map(len, frames))
         return batches
@@ -295,10 +295,10 @@ class Core:
         stats = self.stats
         for frame in frames:
             addressed = frame[:_TARGET] + target.to_bytes(4, "little") + frame[_TARGET + 4 :]
-            began = self._stopwatch()
+            began = self.stopwatch()
             number, data = compress(compression, addressed)
             if number:
-                stats.tx_compress.add(self._stopwatch() - began, 1)
+                stats.tx_compress.add(self.stopwatch() - began, 1)
                 stats.tx_compressed_packets += 1
                 stats.tx_compressed_original_bytes += len(frame)
                 stats.tx_compressed_size_bytes += len(data)
@@ -331,10 +331,10 @@ class Core:
     def received(self, number: int, others: list[Other], now: float) -> list[Received]:
         """Handle the packets that `receiver` left over from link `number`. Return the completed frames."""
         count, elapsed = self.receiver.count, self.receiver.elapsed
-        if self.keys.crypto is not None and count > self._opened[0]:
-            self.stats.rx_crypt.add(elapsed - self._opened[1], count - self._opened[0])
-            self.stats.rx_crypt_packets += count - self._opened[0]
-        self._opened = count, elapsed
+        if self.keys.crypto is not None and count > self.opened[0]:
+            self.stats.rx_crypt.add(elapsed - self.opened[1], count - self.opened[0])
+            self.stats.rx_crypt_packets += count - self.opened[0]
+        self.opened = count, elapsed
         frames: list[Received] = []
         for packet, sender, place in others:
             if place < 0:
@@ -347,7 +347,7 @@ class Core:
         return frames
 
     def _decompress(self, model: int, data: bytes) -> bytes | None:
-        began = self._stopwatch()
+        began = self.stopwatch()
         frame = decompress(model, data)
         if frame is None:
             text = (
@@ -356,7 +356,7 @@ class Core:
             )
             self.notes.append(Note(LOG_ERR, text, "decompress", str(model)))
             return None
-        self.stats.rx_compress.add(self._stopwatch() - began, 1)
+        self.stats.rx_compress.add(self.stopwatch() - began, 1)
         self.stats.rx_compressed_packets += 1
         self.stats.rx_compressed_original_bytes += len(frame)
         self.stats.rx_compressed_size_bytes += len(data)

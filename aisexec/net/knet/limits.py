@@ -43,3 +43,6 @@ UNREAD_MAX: Final = 256
 
 SOCKET_BUFFER: Final = 8 * 1048576
 """The socket buffer size in bytes. A token visit may bring 17 frames of 64 kB, and a rotation 50."""
+
+TIMER_SLACK: Final = 0.02
+"""The timer may fire up to this many seconds early, so that it need not be re-armed for every pong."""

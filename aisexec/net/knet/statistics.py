@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field, fields
 
+from aisexec.net.knet._counts import CryptCounts, SentCounts, TimeCounts
+
 
 @dataclass(slots=True)
-class LinkStats:
+class LinkStats(SentCounts):
     """The counters of one link to one node. `pmtu` stands for path MTU probes."""
 
     down_count: int = 0
@@ -49,7 +51,7 @@ class LinkStats:
 
 
 @dataclass(slots=True)
-class Times:
+class Times(TimeCounts):
     """Per-packet processing times in nanoseconds. Each packet of a batch counts with the batch's average."""
 
     least: int = 2**64 - 1
@@ -75,7 +77,7 @@ class Times:
 
 
 @dataclass(slots=True)
-class HandleStats:
+class HandleStats(CryptCounts):
     """The encryption and compression counters of all links together."""
 
     tx_uncompressed_packets: int = 0

@@ -20,7 +20,9 @@ from aisexec.net.addresses import raw, sockaddr
 from aisexec.net.base import LinkChange, Log, NetError, NetStats, Received, Transport
 from aisexec.net.hints import QUEUE_FULL_ERRORS
 from aisexec.net.knet import icmp
+from aisexec.net.knet._single_frames import SingleFrames
 from aisexec.net.knet.core import UNDECRYPTABLE, Burst, Core, split
+from aisexec.net.knet.limits import TIMER_SLACK
 from aisexec.net.knet.link import Link
 from aisexec.net.knet.link_sockets import LinkSocket, LinkSockets
 from aisexec.net.knet.settings import KnetSettings, LinkSettings
@@ -35,19 +37,18 @@ from aisexec.net.path_probe import Path, PathProbes
 from aisexec.net.reports import Reports
 from aisexec.net.segmentation import REFUSALS, GsoFallback
 from aisexec.net.settings import NetworkSettings
+from aisexec.net.sockets import set_receive_timeout
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE, LOG_WARNING
 from aisexec.totem.wire import HEADER, FrameType
 
 if TYPE_CHECKING:
     from aisexec.net.knet._incoming import Other
+    from aisexec.net.knet._outgoing import Batch
 
 _READABLE: Final = 1  # libev's EV_READ
 
 _TYPE: Final = HEADER.offset_of("type")
 _TOKEN: Final = bytes([FrameType.ORF_TOKEN])
-
-TIMER_SLACK: Final = 0.02
-"""The timer may fire up to this many seconds early, so that it need not be re-armed for every pong."""
 
 NO_ROUTE_ERRORS: Final = frozenset(
     {errno.ENETUNREACH, errno.EHOSTUNREACH, errno.ENETDOWN, errno.ENODEV, errno.ENXIO, errno.EADDRNOTAVAIL}
@@ -55,7 +56,7 @@ NO_ROUTE_ERRORS: Final = frozenset(
 """The errnos which mean that a link's interface or route is gone."""
 
 
-class KnetTransport(Transport):
+class KnetTransport(SingleFrames, Transport):
     """The knet transport. `log` receives corosync's TOTEM messages, and `knet_log` its KNET messages."""
 
     def __init__(
@@ -70,23 +71,24 @@ class KnetTransport(Transport):
         self._own_address = settings.links[0].addresses[settings.nodeid]
         self._log = log
         self._knet_log = knet_log
-        self._clock = clock
+        self.clock = clock
         self._reports = Reports(knet_log, clock)
         self.other_keys = self._reports.other_keys
         self._gso_fallback = GsoFallback()
         self._path_probes = PathProbes("knet_mtu", log, clock)
         self._loss = loss.TestLoss.from_environment(os.environ)
-        self._buffer = bytearray(RECEIVE_SIZE_MAX + 1)
+        self.buffer = bytearray(RECEIVE_SIZE_MAX + 1)
         self._sockets = LinkSockets(log, self._accepts)
         self._ready = select.epoll()
         self._raw: dict[Link, bytes] = {}
-        self._core = Core(settings, {}, clock(), os.urandom)
-        self.links = KnetLinks(lambda: self._core, clock)
+        self.routes, self.only_socket = {}, None
+        self.use_core(Core(settings, {}, clock(), os.urandom))
+        self.links = KnetLinks(lambda: self.core, clock)
         self._watchers: dict[int, Any] = {}
         self._errors: dict[socket.AddressFamily, tuple[socket.socket, Any]] = {}
         """The ICMP socket and its watcher for each address family."""
         self._timer: Any = None
-        self._timer_at = float("inf")
+        self.timer_at = float("inf")
         self._own_timer: Any = None
         self._on_ready: Callable[[], None] | None = None
 
@@ -103,9 +105,8 @@ class KnetTransport(Transport):
             self.close()
             raise
         self.descriptor = self._ready.fileno()
-        self._core = Core(
-            self.settings, self._sockets.device_mtus(), self._clock(), os.urandom, time.perf_counter_ns
-        )
+        device_mtus = self._sockets.device_mtus()
+        self.use_core(Core(self.settings, device_mtus, self.clock(), os.urandom, time.perf_counter_ns))
         self._arm()
 
     def _watch(self, opened: LinkSocket) -> None:
@@ -113,6 +114,13 @@ class KnetTransport(Transport):
         watcher.start(self._socket_ready)
         self._watchers[opened.link.number] = watcher
         self._ready.register(opened.fd, select.EPOLLIN)
+        set_receive_timeout(opened.socket, TURN_WAIT)
+        self._on_sockets_changed()
+
+    def _on_sockets_changed(self) -> None:
+        sources = [(number, opened.source) for number, opened in self._sockets.by_link.items()]
+        self.only_socket = sources[0] if len(sources) == 1 and self._loss is None else None
+        self.routes.clear()
 
     def _watch_errors(self) -> None:
         for family in {opened.socket.family for opened in self._sockets.by_link.values()} - set(self._errors):
@@ -124,8 +132,8 @@ class KnetTransport(Transport):
 
     def _undelivered(self, errors: socket.socket) -> None:
         for source, source_port, destination, port in icmp.read(errors):
-            self._core.control.undelivered((source, source_port), (destination, port), self._clock())
-        self._flush()
+            self.core.control.undelivered((source, source_port), (destination, port), self.clock())
+        self.flush()
 
     def _close_link(self, number: int) -> None:
         watcher = self._watchers.pop(number)
@@ -133,6 +141,7 @@ class KnetTransport(Transport):
         watcher.close()
         self._ready.unregister(self._sockets.by_link[number].fd)
         self._sockets.close(number)
+        self._on_sockets_changed()
 
     def reconfigure(self, settings: NetworkSettings | KnetSettings) -> list[str]:
         """Apply new settings. A new key is only loaded; `links.use_key()` switches to it."""
@@ -141,18 +150,19 @@ class KnetTransport(Transport):
         self._watch_errors()
         self._sockets.forget_senders()
         self._raw.clear()
-        device_mtus, now = self._sockets.device_mtus(), self._clock()
+        self.routes.clear()
+        device_mtus, now = self._sockets.device_mtus(), self.clock()
         try:
-            late = self._core.reconfigure(settings, device_mtus, now)
+            late = self.core.reconfigure(settings, device_mtus, now)
         except LibcryptoError as error:
             failures.append(f"The encryption settings were not changed: {error}.")
-            settings = replace(settings, crypto=self._core.settings.crypto)
-            late = self._core.reconfigure(settings, device_mtus, now)
-        self.settings = self._core.settings
+            settings = replace(settings, crypto=self.core.settings.crypto)
+            late = self.core.reconfigure(settings, device_mtus, now)
+        self.settings = self.core.settings
         if late:
             self.own_frames += late
             self._wake_up_for_own_frames()
-        self._flush()
+        self.flush()
         return failures
 
     def _change_sockets(self, settings: KnetSettings) -> list[str]:
@@ -195,14 +205,14 @@ class KnetTransport(Transport):
         if self._on_ready is not None:
             self._on_ready()
 
-    def receive(self, until_token: bool = False, wait: bool = False) -> list[Received]:
+    def receive_any(self, until_token: bool, wait: bool) -> list[Received]:
         if wait and not self._ready.poll(TURN_WAIT):
             return []
         frames: list[Received] = []
         for number, opened in self._sockets.by_link.items():
             found = self._read(number, opened, until_token=until_token)
             frames = messages_first(frames + found) if frames and found else frames or found
-        self._flush()
+        self.flush()
         if self._loss is not None:
             kept = [received for received in frames if not self._loss.loses()]
             self.stats.test_dropped += len(frames) - len(kept)
@@ -210,18 +220,18 @@ class KnetTransport(Transport):
         return frames + self.take_own() if self.own_frames else frames
 
     def _read(self, number: int, opened: LinkSocket, *, until_token: bool) -> list[Received]:
-        core, stats = self._core, self.stats
+        core, stats = self.core, self.stats
         receiver = core.receiver
         others: list[Other] = []
         frames = receiver.receive(
-            opened.source, self._buffer, number, core.keys.opening, others, until_token=until_token
+            opened.source, self.buffer, number, core.keys.opening, others, until_token=until_token
         )
         stats.received_frames, stats.received_bytes = receiver.count, receiver.size
         stats.receive_errors += receiver.errnum != 0
-        return frames + core.received(number, others, self._clock())
+        return frames + core.received(number, others, self.clock())
 
     def _accepts(self, address: str, port: int) -> bool:
-        if self._core.knows(address):
+        if self.core.knows(address):
             return True
         self.stats.rejected_unlisted += 1
         if self.settings.block_unlisted_ips:
@@ -231,30 +241,30 @@ class KnetTransport(Transport):
 
     # Sending
 
-    def broadcast(self, frames: list[bytes]) -> None:
-        self._send_all(self._core.send(list(frames), self._clock()))
+    def broadcast_any(self, frames: list[bytes]) -> None:
+        self._send_all(self.core.send(list(frames), self.clock()))
 
-    def unicast(self, nodeid: int, frames: list[bytes]) -> None:
+    def unicast_any(self, nodeid: int, frames: list[bytes]) -> None:
         if nodeid == self.settings.nodeid:
             self._queue_own(frames)
         else:
-            self._send_all(self._core.send(list(frames), self._clock(), nodeid))
+            self._send_all(self.core.send(list(frames), self.clock(), nodeid))
 
-    def broadcast_and_pass(self, frames: list[bytes], nodeid: int, token: bytes) -> None:
+    def broadcast_and_pass_any(self, frames: list[bytes], nodeid: int, token: bytes) -> None:
         if nodeid == self.settings.nodeid:
-            self.broadcast(frames)
+            self.broadcast_any(frames)
             self._queue_own([token])
             return
-        self._send_all(self._core.send_and_pass(list(frames), nodeid, token, self._clock()))
+        self._send_all(self.core.send_and_pass(list(frames), nodeid, token, self.clock()))
 
     def _send_all(self, bursts: list[Burst]) -> None:
         for burst in bursts:
             self._send(burst)
-        self._flush()
+        self.flush()
 
-    def _flush(self) -> None:
+    def flush(self) -> None:
         """Send the core's control packets, write its log records and re-arm the timer."""
-        core = self._core
+        core = self.core
         if core.packets:
             packets, core.packets = core.packets, []
             for burst in packets:
@@ -268,7 +278,7 @@ class KnetTransport(Transport):
                 else:
                     self._knet_log(note.priority, note.text)
             core.notes.clear()
-        if not -TIMER_SLACK < self._timer_at - core.next_timer <= 0:
+        if not -TIMER_SLACK < self.timer_at - core.next_timer <= 0:
             self._arm()
 
     def _address(self, link: Link) -> bytes:
@@ -285,20 +295,24 @@ class KnetTransport(Transport):
         if opened is None:
             return  # closed: the ring's leave message may come later
         stats, address, done = self.stats, self._address(link), 0
-        if not self._gso_fallback or self._gso_fallback.accepts_gso(address, self._clock):
+        if not self._gso_fallback or self._gso_fallback.accepts_gso(address, self.clock):
             done, count, size, errnum = send_batches(opened.fd, batches, address)
             if done:
                 stats.sent_bytes += size
                 stats.sent_frames += count
                 stats.continuous_send_failures = 0
             if not errnum:
+                if self.settings.mode == "passive" and self.settings.compression is None:
+                    self.routes[link] = opened.fd, address
                 return
-        self._send_slow_path(link, opened.fd, address, split(batches[done:]))
+        self.send_rest(link, batches[done:])
 
-    def _send_slow_path(self, link: Link, fd: int, address: bytes, datagrams: list[bytes]) -> None:
+    def send_rest(self, link: Link, batches: list[Batch]) -> None:
         """Send datagrams with error handling, one by one if the destination rejects GSO batches."""
-        stats, start = self.stats, 0
-        in_runs = len(datagrams) > 1 and self._gso_fallback.accepts_gso(address, self._clock)
+        self.routes.pop(link, None)
+        fd, address = self._sockets.by_link[link.number].fd, self._address(link)
+        stats, start, datagrams = self.stats, 0, split(batches)
+        in_runs = len(datagrams) > 1 and self._gso_fallback.accepts_gso(address, self.clock)
         while start < len(datagrams):
             end, size, errnum, count = send(fd, datagrams, start, address, in_runs)
             stats.sent_bytes += size
@@ -308,7 +322,7 @@ class KnetTransport(Transport):
             if not errnum:
                 return
             if count > 1 and errnum in REFUSALS:
-                self._gso_fallback.refused(address, self._clock())
+                self._gso_fallback.refused(address, self.clock())
                 in_runs = False
                 start = end
             else:
@@ -317,7 +331,7 @@ class KnetTransport(Transport):
 
     def _send_failed(self, link: Link, number: int, datagrams: list[bytes]) -> None:
         """Handle a send error on a link. If it has no route, resend at once on the other active links."""
-        now, control = self._clock(), self._core.control
+        now, control = self.clock(), self.core.control
         if number == errno.EMSGSIZE:
             control.refused(link, len(datagrams[0]), now)
             self._gso_fallback = GsoFallback()  # a GSO batch may have been rejected only for its size
@@ -332,7 +346,7 @@ class KnetTransport(Transport):
         self.stats.send_errors += len(datagrams)
         if number in NO_ROUTE_ERRORS and link.heartbeat.up:
             control.unreachable(link, now)
-            for other in self._core.topology.active_links(link.nodeid):
+            for other in self.core.topology.active_links(link.nodeid):
                 if other is not link:
                     self._send(Burst(other, [(each, len(each)) for each in datagrams]))
 
@@ -344,8 +358,8 @@ class KnetTransport(Transport):
         if self._timer is not None:
             self._timer.stop()
             self._timer.close()
-        self._timer_at = self._core.next_timer
-        self._timer = gevent.get_hub().loop.timer(max(0.0, self._timer_at - self._clock()))
+        self.timer_at = self.core.next_timer
+        self._timer = gevent.get_hub().loop.timer(max(0.0, self.timer_at - self.clock()))
         self._timer.start(self._tick, update=True)
 
     def _tick(self) -> None:
@@ -353,17 +367,17 @@ class KnetTransport(Transport):
         if self._ready.poll(0):
             self._socket_ready()
         if self._on_ready is not None:
-            self._core.handle_timer(self._clock())
-            self._timer_at = float("inf")
-            self._flush()
+            self.core.handle_timer(self.clock())
+            self.timer_at = float("inf")
+            self.flush()
 
     # Frames to this node itself
 
     def _queue_own(self, frames: list[bytes]) -> None:
         room = OWN_FRAMES_MAX - len(self.own_frames)
         self.stats.send_dropped += max(0, len(frames) - room)
-        self._core.looped.tx_data_packets += len(frames)
-        self._core.looped.tx_data_bytes += sum(map(len, frames))
+        self.core.looped.tx_data_packets += len(frames)
+        self.core.looped.tx_data_bytes += sum(map(len, frames))
         self.own_frames += [(frame, self._own_address) for frame in frames[:room]]
         self._wake_up_for_own_frames()
 
