@@ -34,6 +34,7 @@ options:
 Environment:
   AISEXEC_HOSTNAME             find this node in the nodelist by this name
   AISEXEC_SOCKET_DIR           serve clients only through sockets in this directory
+  COROSYNC_AMF_CONFIG_FILE     service definitions (default: amf.conf beside the configuration file)
   COROSYNC_MAIN_CONFIG_FILE    configuration file, unless -c is given
   COROSYNC_TOTEM_AUTHKEY_FILE  key file, unless the configuration sets one
   STATE_DIRECTORY              state directory, unless the configuration sets one

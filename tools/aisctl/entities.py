@@ -6,18 +6,18 @@ the name first, so that `service stop alpha` cannot put the node alpha on standb
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
 from difflib import get_close_matches
 from shlex import quote
-from typing import Any, Final
+from typing import Final
 
 import click
 
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.moves import MoveWatch
 from aisexec_tools.aisctl.output import CommandError, F
+from aisexec_tools.aisctl.ranges import Seconds
 from aisexec_tools.amf.admin_commands import (
     AWAITED_IF_REPEATED,
     COMMAND_TIMEOUT,
@@ -38,21 +38,6 @@ COMPLETION_TIMEOUT: Final = 1.0
 NO_FAILURE: Final = "There is no failure to clear."
 
 Condition = Callable[[Sequence[Row]], bool]
-
-
-class Seconds(click.FloatRange):
-    """A number of seconds that is not negative."""
-
-    name = "seconds"
-
-    def __init__(self) -> None:
-        super().__init__(min=0)
-
-    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
-        seconds = float(super().convert(value, param, ctx))
-        if math.isnan(seconds):
-            self.fail(f"{value!r} is not a number.", param, ctx)
-        return seconds
 
 
 def connect() -> amf_admin.Handle:
@@ -158,7 +143,7 @@ def waiting_options(command: F) -> F:
     timeout = click.option(
         "--timeout", type=Seconds(), metavar="S",
         callback=lambda context, option, seconds: COMMAND_TIMEOUT if seconds is None else seconds,
-        help=f"Seconds to wait for completion (default: {COMMAND_TIMEOUT:g}, after any slow stop).",
+        help=f"Seconds to wait for completion. The default is {COMMAND_TIMEOUT:g}, not counting a slow stop.",
     )  # fmt: skip
     no_wait = click.option("--no-wait", is_flag=True, help="Return as soon as the command is accepted.")
     return no_wait(timeout(output.json_option(command)))

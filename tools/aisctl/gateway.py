@@ -21,6 +21,7 @@ from aisexec.config.problems import Problems
 from aisexec.config.types.expiry import RELOAD, Role
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.aisctl.ranges import InRange
 from aisexec_tools.gateway import certificates
 from aisexec_tools.gateway.certificates import Pair
 
@@ -36,8 +37,8 @@ directory_option = click.option(
     help=f"Directory of the certificates (default: {DIRECTORY}).",
 )  # fmt: skip
 days_option = click.option(
-    "--days", type=click.IntRange(1, certificates.AUTHORITY_DAYS), default=DAYS, metavar="N",
-    help=f"Days for which the certificate is valid (default: {DAYS}).",
+    "--days", type=InRange(click.IntRange(1, certificates.AUTHORITY_DAYS)), default=DAYS, metavar="N",
+    help=f"Days for which the certificate is valid, at most {certificates.AUTHORITY_DAYS} (default: {DAYS}).",
 )  # fmt: skip
 
 

@@ -15,6 +15,7 @@ import click
 import libais
 from aisexec_ipc import kv as wire
 from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.ranges import InRange
 from aisexec_tools.common.health import with_durable_fault
 from libais import kv
 from libais.errors import AccessError, CsException, LibraryError, TimedOutError, TryAgainError
@@ -26,7 +27,7 @@ CALL_TIMEOUT: Final = 30.0
 """Seconds to wait for a daemon that hangs. One that runs answers sooner."""
 
 SHOWN_BYTES: Final = 60
-NUMBER: Final = click.IntRange(0, 2**63 - 1)
+NUMBER: Final = InRange(click.IntRange(0, 2**63 - 1))
 
 
 def _parse_lease(_context: click.Context, _parameter: click.Parameter, text: str | None) -> int:

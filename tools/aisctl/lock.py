@@ -8,8 +8,9 @@ from collections.abc import Sequence
 import click
 
 from aisexec_tools.aisctl import output
-from aisexec_tools.aisctl.entities import Seconds, complete_node, find_node, require_quorum
+from aisexec_tools.aisctl.entities import complete_node, find_node, require_quorum
 from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.aisctl.ranges import Seconds
 from aisexec_tools.aisctl.status import advice_lines
 from aisexec_tools.common.health import HealthUnavailable, Problem, read_health
 from aisexec_tools.common.lck_exec import CONNECT_TIMEOUT, Job, JobError, run_job

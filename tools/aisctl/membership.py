@@ -17,6 +17,7 @@ from aisexec_tools.aisctl.files_client import Files
 from aisexec_tools.aisctl.init import TIMING_COMMENT, timing
 from aisexec_tools.aisctl.new_nodes import START, NewNode, copy_commands, default_key_path, parse_node
 from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.aisctl.ranges import InRange
 from aisexec_tools.aisctl.scripts import own_scripts
 from aisexec_tools.aisctl.state import is_durable_state_waiting
 from libais.amf_admin import Operation
@@ -73,7 +74,9 @@ def _editing(file: CorosyncFile) -> Iterator[None]:
 @click.command()
 @click.argument("word", metavar="NAME=ADDRESS")
 @click.option(
-    "--nodeid", type=click.IntRange(1, 2**32 - 1), help="The node's id (default: the highest plus 1)."
+    "--nodeid",
+    type=InRange(click.IntRange(1, 2**32 - 1)),
+    help="The node's id (default: the highest plus 1).",
 )
 @output.yes_option
 @output.json_option

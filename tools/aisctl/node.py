@@ -13,7 +13,6 @@ from aisexec_tools.aisctl.entities import (
     NO_FAILURE,
     Condition,
     Request,
-    Seconds,
     active_nodes,
     can_run_nothing,
     complete_node,
@@ -28,6 +27,7 @@ from aisexec_tools.aisctl.entities import (
 )
 from aisexec_tools.aisctl.kills import naming_kills
 from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.aisctl.ranges import Seconds
 from aisexec_tools.aisctl.rolling import rolling_command
 from aisexec_tools.aisctl.rolling_standby import move_in_batches
 from aisexec_tools.aisctl.status import node_lines, print_lines

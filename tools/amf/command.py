@@ -1,7 +1,8 @@
 """Show and control the cluster's highly available services.
 
-aisexec-amf
-aisexec-amf move web beta
+examples:
+  aisexec-amf
+  aisexec-amf move web beta
 """
 
 from __future__ import annotations
@@ -110,7 +111,7 @@ def build_parser() -> argparse.ArgumentParser:
             type=float,
             default=COMMAND_TIMEOUT,
             metavar="S",
-            help="seconds to wait for completion (default: 60, after any slow stop)",
+            help="seconds to wait for completion; the default is 60, not counting a slow stop",
         )
     return parser
 

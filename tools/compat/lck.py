@@ -1,7 +1,8 @@
 """Run a command under a cluster-wide lock, so that a cron job on all nodes runs on only one.
 
-    aisexec-lck run nightly-report -- /usr/local/bin/report --mail
-    aisexec-lck list
+examples:
+  aisexec-lck run nightly-report -- /usr/local/bin/report --mail
+  aisexec-lck list
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """List, inspect, purge and remove the message queues of the cluster.
 
-    aisexec-msg
-    aisexec-msg show orders
+examples:
+  aisexec-msg
+  aisexec-msg show orders
 """
 
 from __future__ import annotations

@@ -1,11 +1,12 @@
 """Inspect, back up and restore durable state: the checkpoints, queues and keys that survive a power cut.
 
-aisexec-state
-aisexec-state go-on
-aisexec-state list
-aisexec-state show NAME [SECTION]
-aisexec-state backup FILE
-aisexec-state restore FILE
+examples:
+  aisexec-state
+  aisexec-state go-on
+  aisexec-state list
+  aisexec-state show NAME [SECTION]
+  aisexec-state backup FILE
+  aisexec-state restore FILE
 """
 
 from __future__ import annotations

@@ -328,7 +328,8 @@ class Program:
 
 def main() -> int:
     """Run the command `aisexec-kv`."""
-    parser = argparse.ArgumentParser("aisexec-kv", description="A replicated key-value table over CPG.")
+    description = "An example program: a table replicated over CPG. For the cluster's store, use aisctl kv."
+    parser = argparse.ArgumentParser("aisexec-kv", description=description)
     parser.add_argument("--rate", type=float, default=0.0, help="updates to generate per second (default: 0)")
     parser.add_argument("group", nargs="?", default=GROUP, help=f"CPG group to join (default: {GROUP})")
     arguments = parser.parse_args()
