@@ -179,7 +179,7 @@ FAILOVER: Final = (
         "Further ones wait, and their timeouts begin when they run. Stops do not wait.",
     ),
     Limit(
-        "Time for which a program's health check or SAM heartbeat is excused while the ring stands still",
+        "Time for which a program's health check or SAM heartbeat is excused while the ring is stalled",
         f"{ipc.STANDSTILL_MAX:g} s",
         "The program counts as hung.",
     ),

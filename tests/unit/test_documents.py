@@ -70,6 +70,17 @@ def test_only_the_upgrade_pages_name_releases() -> None:
     assert naming == {"upgrading.md", "older-releases.md"}
 
 
+@pytest.mark.parametrize("folder", ["operating", "programming", "reference"])
+def test_no_guide_speaks_of_a_release_that_changes_its_meaning(folder: str) -> None:
+    """Such a sentence becomes false with the next release, and nothing would show that."""
+    relative = re.compile(
+        r"\b(previous|this)\s+release\b|\ball\s+members\s+(are|have\s+been)\s+upgraded", re.I
+    )
+    assert [
+        page.name for page in PAGES if page.parent.name == folder and relative.search(page.read_text())
+    ] == []
+
+
 def test_page_of_commands_is_current() -> None:
     text = commands.PAGE.read_text()
     assert commands.updated(text) == text, "run python -m docs.generate.commands"
