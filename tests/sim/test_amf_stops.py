@@ -76,6 +76,16 @@ def test_member_that_cannot_stop_is_fenced_once(nodes):
     assert cluster.fence_devices.switched == [("alpha", "off")]
 
 
+def test_member_that_cannot_stop_is_fenced_if_the_third_vote_is_that_of_corosync():
+    cluster = Failover(SERVICES, 3, FENCE)
+    cluster.node("gamma").is_corosync = True
+    assert cluster.start().wait(lambda: where(cluster, "db") == ["alpha"], 20)
+    cluster.pass_time(1)
+    fail_to_stop(cluster)
+    assert cluster.wait(lambda: where(cluster, "db") == ["beta"], 5)
+    assert cluster.fence_devices.switched == [("alpha", "off")]
+
+
 @pytest.mark.tier("all")
 def test_fencing_of_a_member_is_retried_and_ends_when_the_stop_succeeds():
     cluster = started(FENCE)

@@ -76,7 +76,9 @@ class FailedStops:
         facts = self._facts
         others = facts.ring.members - self.members - {nodeid}
         # Members that are shutting down may stay for minutes, only so that this one can stop its services.
-        staying = others - facts.ring.left.keys() if self._context.protocol_level >= LEVEL_1_13_0 else others
+        # `ring.left` also has the corosync members, which have no status and do stay.
+        leaving = facts.ring.left.keys() & facts.ring.statuses.keys()
+        staying = others - leaving if self._context.protocol_level >= LEVEL_1_13_0 else others
         has_vote = facts.voted_since < inf
         voter_sets = (charter.voters for charter in facts.memory.charters.each)
         are_enough = (
