@@ -151,3 +151,13 @@ def test_request_that_only_a_lost_table_has_granted_survives_the_merge():
 def test_lock_that_a_merge_has_dropped_waits_for_a_holder_that_missed_the_merge():
     found = granted(run(small_plan("lck-doubt-dropped")))
     assert found[12].since < 4 < 8 < found[13].since
+
+
+@pytest.mark.tier("ci")
+def test_free_lock_waits_if_only_the_lost_node_has_delivered_the_last_claim():
+    """That node's table then wins the merge, which would revoke the lock."""
+    steps = "2 restart 2 0.05\n" + client(12, "one", at=3.3) + "3.5 lck.hold 2 12 1000\n"
+    cuts = [2.3355 + step / 1000 for step in range(5)]
+    found = [granted(run(plan(f"{steps}{cut:.4f} partition 1/2,3 1.7\n")))[12] for cut in cuts]
+    assert all(grant.until > 9 for grant in found)
+    assert found[2].since > 4 > found[4].since

@@ -118,6 +118,8 @@ class Lck(Service):
         """Nodes that have stayed with us since the lock service was last synchronised."""
         self._unseen_grants = 0
         """Count of requests that a node of the previous ring may have granted without our knowledge."""
+        self._missed_epoch = 0
+        """The highest `_quorate_ring` that a lost node may have taken from a claim that came too late here."""
         self._origin = Origin(0, context.nodeid)
         self._exchange = self._new_exchange(self._origin)
         self._merging: tuple[Merge, Job] | None = None
@@ -342,7 +344,8 @@ class Lck(Service):
         self._resume_lease()  # a lease that has expired is reported before it is renewed
         self._lease.valid = claim is not Claim.NOTHING and decision.may_hold
         held_back, self._outbox.closed = self._outbox.closed, False
-        self._reports.on_decision(decision, self._requests.wanted_resources())
+        is_newest = self._quorate_ring >= self._missed_epoch
+        self._reports.on_decision(decision, self._requests.wanted_resources(), is_newest=is_newest)
         if self._is_coordinator:
             ahead = context.newest_quorum.epoch_offset(self._ring_seq) if context.quorate else 0
             self._outbox.send(SetClaim(context.wall_time, self._ring_seq, claim, ahead))
@@ -361,8 +364,12 @@ class Lck(Service):
 
     def _on_set_claim(self, nodeid: int, data: bytes) -> None:
         message, table = codec.decode_set_claim(data), self.table
-        is_current = self._synchronised and message.ring_seq == self._ring_seq
-        if not is_current or nodeid != min(table.present, default=0):
+        if message.ring_seq != self._ring_seq or nodeid != min(table.present, default=0):
+            return
+        if not self._synchronised:
+            if message.claim is Claim.EVERYTHING:
+                epoch = self._ring_seq + max(message.epoch_offset - 1, 0)
+                self._missed_epoch = max(self._missed_epoch, epoch)
             return
         allowed, own = message.claim is not Claim.NOTHING, message.claim is Claim.OWN
         if message.epoch_offset:

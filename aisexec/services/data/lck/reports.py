@@ -44,12 +44,16 @@ class Reports:
         """Report nothing until the next decision, because the ring or its term has ended."""
         self._reports_free = False
 
-    def on_decision(self, decision: Decision, wanted: Iterable[bytes]) -> None:
-        """Report what this decision needs. The table is synchronised, and local clients request `wanted`."""
+    def on_decision(self, decision: Decision, wanted: Iterable[bytes], *, is_newest: bool) -> None:
+        """Report what this decision needs. The table is synchronised, and local clients request `wanted`.
+
+        Without `is_newest`, an absent node's table may win the merge, which would revoke the free locks.
+        """
         claim = decision.claim(Use.LOCKS)
         # An older member would not repeat a request that a later merge drops or grants with an old token.
         all_repeat = self._context.protocol_level >= LEVEL_1_13_0
-        self._reports_free = claim is Claim.OWN and all_repeat and self._doubts.are_known(decision)
+        knows_free = is_newest and self._doubts.are_known(decision)
+        self._reports_free = claim is Claim.OWN and all_repeat and knows_free
         if claim is Claim.EVERYTHING:
             self._doubts.on_clear(decision.lineage)
         elif claim is Claim.OWN:
