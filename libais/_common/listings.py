@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import count
 from typing import TypeVar
 
+from aisexec_ipc._cleanup import Finally
 from aisexec_ipc.layouts.calls import LISTING, Listing
 
 T = TypeVar("T")
@@ -25,10 +26,9 @@ class Listings:
             number = self._unused.pop()
         except IndexError:
             number = next(self._new)
-        try:
+        # An abandoned generator would swallow a KeyboardInterrupt in a `finally` block.
+        with Finally(self._unused.append, number):
             skip = 0
             while entries := page(skip, LISTING.pack(Listing(number))):
                 yield from entries
                 skip += len(entries)
-        finally:
-            self._unused.append(number)
