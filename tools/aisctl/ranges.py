@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 
-class InRange(click.ParamType):
+class InRange(click.ParamType):  # type: ignore[type-arg]  # click 8.1 takes no type argument
     """A number in a range. Unlike click's own ranges, it adds no formula such as `[x>=0]` to the help."""
 
     def __init__(self, allowed: click.IntRange | click.FloatRange) -> None:
