@@ -27,10 +27,10 @@ ROOT = Path(__file__).parents[3]
 TIMEOUT = 20.0
 
 
-def run(script: str) -> subprocess.CompletedProcess[str]:
+def run(script: str, *wrapper: str) -> subprocess.CompletedProcess[str]:
     """Run a Python script that can import the package, and wait for it to exit."""
     return subprocess.run(
-        [sys.executable, "-c", textwrap.dedent(script)],
+        [*wrapper, sys.executable, "-c", textwrap.dedent(script)],
         cwd=ROOT,
         capture_output=True,
         text=True,
@@ -296,6 +296,16 @@ print(memory('VmRSS'))
     assert (first, second) == ("True []", "True")
     # The 80 MB of untouched mappings must not become resident.
     assert int(resident) < 45_000
+
+
+@pytest.mark.needs("namespaces")
+def test_root_of_a_user_namespace_does_not_lock_memory_under_a_limit() -> None:
+    hard = resource.getrlimit(resource.RLIMIT_MEMLOCK)[1]
+    limit = 160 << 20 if hard == resource.RLIM_INFINITY else hard
+    script = REPORT + "print(realtime.lock_memory(log), memory('VmLck'), lines)"
+    done = run(script, "prlimit", f"--memlock={limit}", "unshare", "--map-root-user")
+    assert done.stdout.startswith("False 0 "), done
+    assert "not locking memory" in done.stdout
 
 
 def test_missing_privileges_only_cause_warnings() -> None:
