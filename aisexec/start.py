@@ -37,6 +37,7 @@ from aisexec.host.stored_files import StoredFiles
 from aisexec.host.systemd import ExtendedStopTimeout, Notifier, StopJobWatch
 from aisexec.loop.driver import Driver
 from aisexec.loop.garbage import Garbage
+from aisexec.loop.out_of_memory import OUT_OF_MEMORY, exit_when_out_of_memory
 from aisexec.loop.reload import ActiveConfig, Reloader
 from aisexec.net.address_conflicts import AddressConflicts
 from aisexec.net.base import NetError
@@ -46,7 +47,7 @@ from aisexec.node.executive import Executive
 from aisexec.options import Options
 from aisexec.services.base.programs import Programs
 from aisexec.services.ledger.storage import LEDGER_FILE
-from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
+from aisexec.totem.types import LOG_CRIT, LOG_ERR, LOG_NOTICE, LOG_WARNING
 from aisexec.version import STOCK_VERSION, VERSION
 from aisexec_ipc.addresses import socket_directory
 from aisexec_ipc.server.sweep import sweep
@@ -130,6 +131,10 @@ def _run(
         log_main(LOG_ERR, f"Corosync Cluster Engine exiting with status {error.exit_code}")
         startup.failed(error.exit_code)
         return error.exit_code
+    except MemoryError:
+        log_main(LOG_CRIT, OUT_OF_MEMORY)
+        startup.failed(ExitCode.FATAL_ERROR)
+        return ExitCode.FATAL_ERROR
     finally:
         pid_file.remove()
         logger.close()
@@ -223,6 +228,7 @@ def _serve(
     apply_scheduling(scheduling, log_main)
     if not is_private:
         lock_memory(log_main)
+    exit_when_out_of_memory(logger)
     logger.start_thread()
     blackbox.watch(driver.map, lambda: _log_counters(driver, logger))
     _watch_signals(driver, logger, blackbox, machine)

@@ -7,6 +7,8 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
+from aisexec.host.memory import start_thread
+
 
 class BackgroundRead:
     """Starts at most one read in each interval, and none while the previous one is in flight."""
@@ -25,6 +27,5 @@ class BackgroundRead:
         if time.monotonic() < self._due_at or (self._thread and self._thread.is_alive()):
             return
         self.postpone()
-        self._thread = threading.Thread(target=read, name=self._name, daemon=True)
         with suppress(RuntimeError):  # the machine is out of threads, and the next read tries again
-            self._thread.start()
+            self._thread = start_thread(self._name, read)

@@ -6,6 +6,7 @@ import threading
 from collections.abc import Callable
 from typing import Final
 
+from aisexec.host.memory import start_thread
 from aisexec.services.base.machine import Writes
 
 CLOSE_TIMEOUT: Final = 5.0
@@ -31,7 +32,7 @@ class BackgroundWriter:
         with self._changed:
             self._waiting[name] = content
             if not self._has_thread:
-                threading.Thread(target=self._run, name="store", daemon=True).start()
+                start_thread("store", self._run)
                 self._has_thread = True
             self._changed.notify_all()
 

@@ -6,10 +6,12 @@ import os
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Protocol
 
 from aisexec.host._sync_thread import SyncThread
 from aisexec.host.journal_files import JournalFiles
+from aisexec.host.memory import start_thread
 from aisexec.journal.steps import Commit, DropSegments, Files, KeepSegments, NewSegment, ReadSegment, Step
 from aisexec.turn._environment import Environment
 
@@ -58,7 +60,7 @@ class JournalWriter:
                 thread.start(file, step.offset, step.data, step.confirmation)
             else:
                 # Reading, creating and deleting files is rare, but would block the loop for too long.
-                threading.Thread(target=self._file_step, args=(step,), name="journal", daemon=True).start()
+                start_thread("journal", partial(self._file_step, step))
         except OSError as error:
             self._finish(error)
 

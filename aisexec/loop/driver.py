@@ -205,12 +205,14 @@ class Driver:
         The loop would not call the failed watcher again, and an unresponsive member is worse than a missing
         one.
         """
-        gevent.get_hub().handle_error(self, type(error), error, error.__traceback__)
-        self.shut_down(
-            "Internal error (see above): exiting; the other nodes continue running. Please report it.",
-            ExitCode.FATAL_ERROR,
-            leave=False,
-        )
+        try:
+            gevent.get_hub().handle_error(self, type(error), error, error.__traceback__)
+        finally:  # The report needs memory and a thread, whose lack may have caused the error.
+            self.shut_down(
+                "Internal error (see above): exiting; the other nodes continue running. Please report it.",
+                ExitCode.FATAL_ERROR,
+                leave=False,
+            )
 
     def shut_down_soon(self, reason: str, exit_code: int, *, leave: bool) -> None:
         """Schedule shut_down() for the next iteration of the loop."""

@@ -251,6 +251,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec.loop": {
         "aisexec.config",
         "aisexec.host.config_files",
+        "aisexec.host.memory",
         "aisexec.journal",
         "aisexec.diagnostics",
         "aisexec.net",

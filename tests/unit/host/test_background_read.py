@@ -8,7 +8,7 @@ from aisexec.host import background_read
 def test_read_waits_for_its_interval_and_for_the_previous_read(monkeypatch):
     clock, thread = Mock(), Mock()
     monkeypatch.setattr(background_read, "time", clock)
-    monkeypatch.setattr(background_read, "threading", Mock(Thread=Mock(return_value=thread)))
+    monkeypatch.setattr("aisexec.host.memory.threading", Mock(Thread=Mock(return_value=thread)))
     background = background_read.BackgroundRead("test", 5)
 
     def starts(at, *, is_in_flight=False):

@@ -166,6 +166,19 @@ def test_internal_error_shuts_the_node_down(
     assert len(reported) == 1
 
 
+def test_node_shuts_down_even_if_its_error_cannot_be_reported(
+    env: Setup, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def report(*_: object) -> None:
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr(gevent.get_hub(), "handle_error", report)
+    with pytest.raises(RuntimeError):
+        env.driver.failed(MemoryError())
+    assert env.driver.finished.wait(10)
+    assert env.driver.exit_code == ExitCode.FATAL_ERROR
+
+
 def test_tentative_message_is_sent_without_waiting_for_a_timer(
     env: Setup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
