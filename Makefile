@@ -184,8 +184,7 @@ rpm: bootstrap-rpm
 	@$(copy_sources) | tar -x -C build/rpm/source
 	@rpmbuild -bb --nodeps --define "_topdir $(CURDIR)/build/rpm" --define "sources $(CURDIR)/build/rpm/source" \
 		--define "version_of_sources $$(sed -n 's/^VERSION.*"\(.*\)"$$/\1/p' aisexec/version.py)" \
-		--define "__python3 $$(command -v $(PYTHON))" \
-		--define "_builddir $(CURDIR)/build/rpm/source" rpm/aisexec.spec
+		--define "__python3 $$(command -v $(PYTHON))" rpm/aisexec.spec
 	@find build/rpm/RPMS -name '*.rpm'
 
 wheels: bootstrap-lint
