@@ -638,3 +638,10 @@ def test_check_names_a_missing_script_inside_its_wrapper(keyword, user):
     root = parse(imported(instance(text)).amf.encode(), "amf.conf", problems)
     build_cluster(root, [Node(1, "192.0.2.1", "node1")], problems, machine, 1)
     assert [one.what.partition(": ")[2] for one in problems.found if one.is_missing] == ["no /opt/gone"]
+
+
+@pytest.mark.parametrize("peer", ["192.0.2.2/24", "192.0.2.2/255.255.255.0 min_ttl 255", "2001:db8::2/64"])
+def test_peer_may_have_a_prefix_length(peer: str) -> None:
+    with_prefix = EVERYTHING.replace(" 192.0.2.2\n", f" {peer}\n")
+    assert with_prefix != EVERYTHING
+    assert blocks(imported(with_prefix)) == blocks(imported(EVERYTHING))

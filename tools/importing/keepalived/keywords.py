@@ -198,7 +198,7 @@ def apply(rules: Rules, block: Statement) -> None:
 
 def _is_peer(entry: Statement) -> bool:
     try:
-        ipaddress.ip_address(entry.tag)
+        ipaddress.ip_interface(entry.tag)  # keepalived ignores a prefix length
     except ValueError:
         return False
     options, values = entry.arguments[::2], entry.arguments[1::2]
