@@ -14,6 +14,7 @@ import compileall
 import copy
 import gc
 import os
+import platform
 import shlex
 import shutil
 import struct
@@ -309,12 +310,18 @@ class BuildDemo(BuildExtensions):
 
 
 def refuse_machine() -> None:
-    """Exit unless the machine is 64-bit and little-endian, which all message and ring layouts assume."""
+    """Exit unless the machine is 64-bit, little-endian and has glibc, as the messages and rings assume."""
     bits = 8 * struct.calcsize("P")
     if sys.byteorder != "little" or bits != 64:
         raise SystemExit(
             f"error: aisexec needs a 64-bit little-endian machine and Python; this is {bits}-bit,"
             f" {sys.byteorder}-endian: corosync's messages would be read wrongly"
+        )
+    if platform.libc_ver()[0] != "glibc":
+        raise SystemExit(
+            "error: aisexec needs Linux with glibc, and this Python uses another C library. musl, as on"
+            " Alpine, cannot load the module for the daemon's shared memory, which has initial-exec"
+            " thread-local storage. Use a system or an image with glibc, such as Debian."
         )
 
 

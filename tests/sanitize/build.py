@@ -48,7 +48,7 @@ def missing() -> str:
     try:
         import Cython  # noqa: F401
     except ModuleNotFoundError:
-        return "Cython is needed: pip install 'cython>=3.0'"
+        return "Cython is needed: pip install 'cython>=3.1'"
     if shutil.which("gcc") is None:
         return "gcc is needed: apt-get install gcc libc6-dev python3-dev"
     absent = [name for name in RUNTIMES if not _runtime(name)]

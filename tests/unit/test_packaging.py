@@ -147,6 +147,23 @@ runpy.run_path("setup.py", run_name="__main__")
     assert not any(tmp_path.iterdir())
 
 
+def test_musl_is_refused_with_the_cause(tmp_path: Path) -> None:
+    # musl lacks this name of confstr(3). Python then searches its own executable for symbols of glibc.
+    (tmp_path / "python").write_bytes(b"/lib/ld-musl-x86_64.so.1\0libc.musl-x86_64.so.1\0")
+    build = f"""
+import os, runpy, sys
+os.confstr = lambda name, confstr=os.confstr: confstr(name.replace("GNU", "UNKNOWN"))
+sys.executable = {str(tmp_path / "python")!r}
+sys.argv = ["setup.py", "--version"]
+runpy.run_path("setup.py", run_name="__main__")
+"""
+    done = subprocess.run(
+        [sys.executable, "-c", build], cwd=ROOT, capture_output=True, text=True, timeout=110, check=False
+    )
+    assert done.returncode != 0
+    assert "aisexec needs Linux with glibc" in done.stderr
+
+
 def test_demo_build_stays_apart_and_is_repeated_only_after_a_change(tmp_path: Path) -> None:
     pytest.importorskip("Cython")
     shutil.copy(ROOT / "setup.py", tmp_path)
