@@ -11,9 +11,9 @@ import pytest
 from aisexec_tools.lab import Network
 from tests.conftest import need
 from tests.harness.cluster import Cluster, prefix
-from tests.harness.conda_forge import checkout_for_conda_forge
 from tests.harness.config_file import Settings
 from tests.harness.node import TIMEOUT, python_of
+from tests.harness.other_pythons import checkout_for_conda_forge
 from tests.harness.power import lose_power
 from tests.harness.released import BUILD_TIMEOUT
 from tests.harness.wait import wait_until

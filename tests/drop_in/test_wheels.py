@@ -1,22 +1,18 @@
-"""Installs the wheel for each Python version in a fresh environment, and runs programs with it.
-
-The wheels are kept in dist/, like those of `make wheels`.
-"""
+"""Installs the wheel for each Python version in a fresh environment, and runs programs with it."""
 
 from __future__ import annotations
 
-import platform
 from pathlib import Path
 
 import pytest
 
 from tests.harness import abilities
-from tests.harness.shared.drop_in.wheels import interpreter, run, wheel_for
+from tests.harness.shared.drop_in.wheels import install_wheel, run
 
 pytestmark = pytest.mark.timeout(1200)
 """The timeout includes the build."""
 
-VERSIONS = ("3.11", "3.12", "3.13", "3.14")
+VERSIONS = ("3.11", "3.12", "3.13", "3.14", "3.15")
 
 
 CONFIGURATION = """\
@@ -68,14 +64,7 @@ wait $!
 @pytest.fixture(scope="module", params=VERSIONS)
 def environment(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Install the wheel in a new environment and return its bin directory."""
-    python = interpreter(request.param)
-    if python is None:
-        pytest.skip(f"needs python{request.param}")
-    wheel = wheel_for(request.param, platform.machine())
-    place = tmp_path_factory.mktemp("environment")
-    run(python, "-m", "venv", place)
-    run(place / "bin/python", "-m", "pip", "install", wheel)
-    return place / "bin"
+    return install_wheel(request.param, tmp_path_factory.mktemp("environment")) / "bin"
 
 
 def test_program_with_its_own_ipc_module_works(environment: Path, tmp_path: Path) -> None:

@@ -66,6 +66,7 @@ def parts_for(commit):
     seed = 2 * int(commit[:7], 16)
     return {
         "slow-tests": _slow_tests(),
+        "builds": _drop_in(["test_builds.py"], needs=()),
         "images": Part(_module("tests.release_check.prepare", "images")),
         "package": Part(_module("tests.release_check.prepare", "package")),
         "upgrade": _drop_in(UPGRADE),
@@ -81,9 +82,9 @@ def _module(name, *arguments):
     return [sys.executable, "-m", name, *map(str, arguments)]
 
 
-def _drop_in(cases):
+def _drop_in(cases, needs=PREPARED):
     tests = [f"tests/drop_in/{case}" for case in cases]
-    return Part(_module("pytest", "--tier=all", "-v", "--durations=0", *tests), PREPARED, is_pytest=True)
+    return Part(_module("pytest", "--tier=all", "-v", "--durations=0", *tests), needs, is_pytest=True)
 
 
 def _slow_tests():
