@@ -119,7 +119,7 @@ class Lck(Service):
         self._unseen_grants = 0
         """Count of requests that a node of the previous ring may have granted without our knowledge."""
         self._missed_epoch = 0
-        """The highest `_quorate_ring` that a lost node may have taken from a claim that came too late here."""
+        """The highest epoch that a lost node may have taken from a claim that came too late here."""
         self._origin = Origin(0, context.nodeid)
         self._exchange = self._new_exchange(self._origin)
         self._merging: tuple[Merge, Job] | None = None
