@@ -141,6 +141,25 @@ def test_interrupted_transfer_keeps_the_jobs_and_their_times(how, fault, extent)
     assert not {at: problem for at, problem in problems.items() if problem}
 
 
+OUTAGES = {
+    "reload": "1 use 2 82 amf\n"
+    + "".join(f"{{at}} edit {node} added\n" for node in (1, 2, 3))
+    + "{at} reload 2\n",
+    "power of the receiver": "{at} unplug 1\n19 start 1\n",
+    "power of all": "".join(f"{{at}} unplug {node}\n19 start {node}\n" for node in (1, 2, 3)),
+}
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("fault", OUTAGES)
+def test_power_cut_or_reload_during_the_transfer_of_times(fault):
+    plan = CLUSTER + RETURNS["restart"]
+    steps = steps_of(plan + OUTAGES[fault].format(at=18))
+    at = [step.at for step in steps if step.function is Function.DELAYS][1]
+    options = {"due": (19 + DELAY, 22 + DELAY)} if fault == "power of all" else {}
+    assert not problem_of(plan + OUTAGES[fault].format(at=at), **options)
+
+
 def test_the_returns_cover_every_kind_of_transfer():
     assert {step.function for how in RETURNS.values() for step in steps_of(CLUSTER + how)} == TRANSFERS
 
