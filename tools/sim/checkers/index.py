@@ -82,6 +82,8 @@ class Tenure:
     """The number of messages delivered when synchronisation finished."""
     verdict: QuorumState | None = None
     """The quorum state when synchronisation finished."""
+    quorate_at: float | None = None
+    """The time of the first verdict with quorum. A device or an operator can grant it within a ring."""
 
     @property
     def delivered(self) -> list[Message]:
@@ -204,7 +206,10 @@ def _make(history: History) -> Index:
             tenure.synchronised_place = len(tenure.records)
         elif isinstance(record, QuorumState):
             made.verdicts.append(record)
-            current[record.incarnation].verdict = record
+            tenure = current[record.incarnation]
+            tenure.verdict = tenure.verdict or record
+            if record.quorate and tenure.quorate_at is None:
+                tenure.quorate_at = record.at
         elif isinstance(record, Started):
             numbers.append(record)
             current[record.incarnation] = Tenure(record.incarnation, None, (), record.at)

@@ -56,7 +56,7 @@ def may_have_quorum(history: History, tenure: Tenure) -> bool:
     if tenure.ring is None:
         return False
     has_vote = (tenure.ring.id.rep, tenure.ring.id.seq) in history.voted_for
-    return has_vote or (tenure.verdict is not None and tenure.verdict.quorate)
+    return has_vote or tenure.quorate_at is not None
 
 
 def has_rival(history: History, tenure: Tenure, until: float) -> bool:

@@ -100,7 +100,7 @@ class Synchronised(NamedTuple):
 
 
 class QuorumState(NamedTuple):
-    """A node's quorum state at the end of a synchronisation."""
+    """A node's quorum state at the end of a synchronisation, or after a later change in the same ring."""
 
     at: float
     incarnation: Incarnation

@@ -138,6 +138,8 @@ class WatchedExecutive(Executive):
         self.slices.pace = PACE
         self._installed = RingId(node.nodeid, ring_seq)
         """The ring of the latest regular configuration. Totem may already be forming another."""
+        self._verdict: QuorumState | None = None
+        """The last quorum state that was recorded in that ring."""
         self.multicasts.watch = self.dispatch.watch = self._delivered
         self.dispatch.asked = node.clients.taken
         self.admission.watch = self._admitted
@@ -284,7 +286,7 @@ class WatchedExecutive(Executive):
                 Regular(world.now, incarnation, change.ring_id, change.members, change.left, change.joined)
             )
             self.hold("leaving")
-            self._installed = change.ring_id
+            self._installed, self._verdict = change.ring_id, None
             self._reached(synchronised=False)
         super().configuration(change)
 
@@ -302,13 +304,22 @@ class WatchedExecutive(Executive):
         if isinstance(quorum, Quorum):
             world, incarnation = self.node.world, self.node.incarnation
             waits = self.options.quorum.wait_for_all
-            world.record(
+            self._record_verdict(
                 QuorumState(world.now, incarnation, self._installed, quorum.members, quorum.quorate, waits)
             )
         self._reached(synchronised=True)
         if any(service.is_absent for service in self.services.values()):
             world.history.loading.add((incarnation, self._installed))
         self.hold("in step")
+
+    def decide_quorum(self, quorate: bool) -> None:
+        if self._verdict is not None and self._verdict.quorate != quorate:
+            self._record_verdict(self._verdict._replace(at=self.node.world.now, quorate=quorate))
+        super().decide_quorum(quorate)
+
+    def _record_verdict(self, verdict: QuorumState) -> None:
+        self._verdict = verdict
+        self.node.world.record(verdict)
 
     def hold(self, moment: str) -> None:
         """Record a snapshot of each service that this run's clients use, and at rest of the ledger."""

@@ -58,7 +58,6 @@ def may_grant_jobs(history: History, tenure: Tenure) -> bool:
     """Return whether a node was synchronised in a ring, and may have had quorum there."""
     if tenure.synchronised_at is None:
         return False
-    votes = history.votes
-    if votes is not None and (not votes.provider or votes.device):
-        return True  # a device can grant quorum later within the same ring
-    return tenure.verdict is None or tenure.verdict.quorate
+    if history.votes is not None and not history.votes.provider:
+        return True
+    return tenure.verdict is None or tenure.quorate_at is not None

@@ -1,7 +1,6 @@
 """Checker: with `partition: wait`, a partition without quorum completes no calls.
 
-An open that was in flight when quorum was lost may still complete. Runs with a quorum device are skipped,
-because the device can grant quorum later within the same ring. The response to `work` only confirms that
+An open that was in flight when quorum was lost may still complete. The response to `work` only confirms that
 its arguments are valid.
 """
 
@@ -16,14 +15,13 @@ PROPERTY = "messages wait for quorum"
 
 
 def check(history: History) -> None:
-    """Check each ring from the moment at which it is known to have no quorum."""
+    """Check each ring from the moment at which it is known to have no quorum, until it gains quorum."""
     using = programs(history, "msg")
-    votes = history.votes
-    if history.corrupted or (votes and votes.device) or not waits(history) or not using:
+    if history.corrupted or not waits(history) or not using:
         return
     for program in using:
         without = [
-            (tenure.verdict.at, tenure.left_at)
+            (tenure.verdict.at, tenure.left_at if tenure.quorate_at is None else tenure.quorate_at)
             for tenure in index(history).tenures[program.incarnation]
             if tenure.verdict is not None and not tenure.verdict.quorate
         ]
