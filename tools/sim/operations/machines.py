@@ -49,7 +49,11 @@ class ConfiguredNode(Node):
     @property
     def can_start(self) -> bool:
         """True if the machine works, and has files with which a daemon starts."""
-        return not self.is_destroyed and files.read(self.texts, self.nodeid).reconfiguration is not None
+        return self.can_start_with(self.texts)
+
+    def can_start_with(self, texts: Mapping[str, str]) -> bool:
+        """Return True if the machine works, and its daemon would start with these files."""
+        return not self.is_destroyed and files.read(texts, self.nodeid).reconfiguration is not None
 
     @property
     def listed(self) -> tuple[int, ...]:

@@ -230,7 +230,7 @@ class Operator:
                     cut_off = (machine for machine in (here, *usable) if machine.is_isolated)
                     found += [partial(setattr, machine, "is_isolated", False) for machine in cut_off]
                 # An interrupted `aisctl node add` can take effect, and leave the new node without its files.
-                listed = (machine for machine in nodes if machine.nodeid in here.listed)
+                listed = (machine for machine in nodes if machine.can_start_with(here.texts))
                 new = [machine for machine in listed if self._chores.may_set_up(here, machine)]
                 found += [partial(self._chores.set_up, here, machine) for machine in new]
                 return found if usable or new else None
