@@ -8,6 +8,7 @@ from itertools import pairwise, permutations
 import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
+from aisexec.icmap import u32
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.base.messages import OLDEST_LEVEL
 from aisexec.services.data.ckpt.engine import Ckpt
@@ -22,6 +23,7 @@ from aisexec_tools.sim.programs.device import QuorumDevice
 from tests.conftest import variant
 from tests.harness.failover import NAMES, Failover
 from tests.harness.shared.sim import amf_aware_services
+from tests.harness.shared.sim.clusters import three
 from tests.harness.shared.sim.configurations import FENCE, TWO, service
 from tests.harness.shared.sim.replicated_database import DEVICE, Database
 
@@ -335,6 +337,18 @@ def test_status_still_offers_an_override_after_crashes():
     cluster.node("gamma").power_off()
     cluster.node("beta").power_off()
     cluster.pass_time(10)
+    assert "corosync-quorumtool -e 1" in cluster.health().problems[0].advice.text
+
+
+def test_status_offers_an_override_once_the_time_to_boot_after_a_shutdown_is_over():
+    cluster = three({"amf.boot_time": u32(20_000)})
+    cluster.node("gamma").power_off()
+    cluster.pass_time(10)
+    cluster.node("beta").leave()
+    assert cluster.wait(lambda: not cluster.node("beta").up, 10)
+    cluster.pass_time(19)
+    assert cluster.health().problems[0].advice.text == "Start beta or its daemon."
+    cluster.pass_time(2)
     assert "corosync-quorumtool -e 1" in cluster.health().problems[0].advice.text
 
 

@@ -10,12 +10,13 @@ from itertools import islice
 from math import inf
 from typing import Final
 
-from aisexec.config.types.failover_time import Loss
+from aisexec.config.types.failover_time import BOOT_TIME_MS, Loss
 from aisexec.icmap import text, u32
 from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER
 from aisexec.services.base.service import Context
 from aisexec.services.corosync.quorum import Forecast
 from aisexec.services.corosync.votequorum.view import quorum_view
+from aisexec.services.fencing.boot_wait import BOOT_TIME_KEY
 from aisexec.services.fencing.messages import Departure
 from aisexec.services.fencing.policy_warning import PolicyWarning
 from aisexec.services.ledger import changes, settings
@@ -142,13 +143,20 @@ class Explanations:
             return Obstacle("quorum", returns | confirm_off(*unseen))
         has_vote = not quorum_view(context).device or self._facts.voted_since < inf
         vote = NO_ADVICE if has_vote else Advice.of(act(Act.REPAIR_VOTE, *self._names(ring.members)))
-        departures = self._fences.monitor.departures
-        listed = (node for node in absent if not self.is_removed(node))
-        left = {node for node in listed if departures.get(node) is Departure.LEFT}
+        left = set(filter(self._may_be_rebooting, absent))
         if left and self._known_charters().is_majority(ring.members | left, with_device=False):
             # Nothing suggests that these nodes are gone, so the advice does not override their votes.
             return Obstacle("quorum", Advice.of(act(Act.START, *self._names(left))) | vote)
         return Obstacle("quorum", returns | vote | self._lower_votes(absent))
+
+    def _may_be_rebooting(self, nodeid: int) -> bool:
+        """Return True if an absent node has shut down cleanly within the last `amf.boot_time`."""
+        fences = self._fences
+        if fences.monitor.departures.get(nodeid) is not Departure.LEFT or self.is_removed(nodeid):
+            return False
+        lost_at = fences.absent.get(nodeid).lost_at
+        boot_time = self._context.map.number(BOOT_TIME_KEY, BOOT_TIME_MS) / 1000
+        return lost_at is not None and self._context.now < lost_at + boot_time
 
     def _known_charters(self) -> Charters:
         return united(memory.charters for memory in (self._facts.memory, *self._facts.ring.memories.values()))

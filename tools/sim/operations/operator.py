@@ -155,9 +155,22 @@ class Operator:
 
     def _serve_or_act(self, *, may_act: bool) -> tuple[Reading | None, str, str]:
         """Wait until the cluster serves or a step is taken. Return the status, the lack and that step."""
-        reading, lack = None, ""
         patience = WATCH_TIMEOUT + SCORE_WAIT * self._setup.database
-        for reading, is_steady in self.watch(patience + (0.0 if may_act else self._boot_wait())):
+        reading, lack, step = self._follow(patience + (0.0 if may_act else self._boot_wait()), may_act)
+        if lack and may_act and not step and reading and self._awaits_reboot(reading):
+            self._site.wait(boot_time(self._site.history))
+            return self._follow(patience, may_act)
+        return reading, lack, step
+
+    def _awaits_reboot(self, reading: Reading) -> bool:
+        """Return True if a node without quorum gives a destroyed one time to boot after its shutdown."""
+        steps = (step for problem in reading.health.problems for step in problem.advice.steps)
+        awaited = (self._named(step.nodes, reading) for step in steps if step.act is Act.START)
+        return not reading.health.quorate and any(node.is_destroyed for nodes in awaited for node in nodes)
+
+    def _follow(self, seconds: float, may_act: bool) -> tuple[Reading | None, str, str]:
+        reading, lack = None, ""
+        for reading, is_steady in self.watch(seconds):
             lack = self._probes.lack(reading.node) if reading else "no daemon runs"
             if not lack:
                 break
