@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import sys
 import threading
+from types import TracebackType
 from typing import Final
 
 import gevent
@@ -38,7 +39,7 @@ def exit_when_out_of_memory(logger: Logger) -> None:
     reserve = allocate(RESERVE_BYTES)
     exiting = threading.RLock()
 
-    def check(error: object) -> None:
+    def check(error: BaseException | None) -> None:
         if not isinstance(error, MemoryError) or is_free(WORKING_BYTES):
             return
         # A shutdown needs memory, so the daemon ends as in a crash. The lock makes other threads wait.
@@ -54,7 +55,9 @@ def exit_when_out_of_memory(logger: Logger) -> None:
     report_in_loop, report_in_thread = hub.handle_error, threading.excepthook
     report_unraisable = sys.unraisablehook
 
-    def on_loop_error(context: object, kind: type[BaseException], error: object, trace: object) -> None:
+    def on_loop_error(
+        context: object, kind: type[BaseException], error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         check(error)
         report_in_loop(context, kind, error, trace)
 
