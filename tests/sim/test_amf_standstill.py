@@ -362,3 +362,23 @@ def test_ring_without_quorum_does_not_stand_still():
     context = cluster.engine().context
     assert not context.quorate
     assert context.standstill_at < context.now - 1
+
+
+@pytest.mark.tier("all", after=1)
+@pytest.mark.parametrize("interruption", ["reload", "power cut", "daemon restart", "lost peer"])
+def test_interrupted_wait_for_a_lock_in_doubt_kills_no_component(interruption):
+    cluster = locking(5, FENCE)
+    cluster.fence_devices.delay = 9.0
+    lose_holder(cluster)
+    cluster.pass_time(COROSYNC.token + COROSYNC.consensus + 3)
+    assert cluster.engine().context.standstill_at == cluster.engine().context.now
+    if interruption == "reload":
+        cluster.conf(SERVER + "service added {\n run = /bin/added\n}\n")
+        cluster.node("alpha").reload()
+    elif interruption == "power cut":
+        cluster.node("beta").power_off()
+    elif interruption == "daemon restart":
+        cluster.node("beta").restart(1.0)
+    else:
+        cluster.partition([1, 4, 5], [2])
+    assert_continues(cluster)

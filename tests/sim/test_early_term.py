@@ -4,6 +4,7 @@ import pytest
 
 from aisexec.config.types.lease_length import takeover_time
 from aisexec.config.types.quorum import QuorumOptions
+from aisexec.services.configuration.reload import Reload
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health, NodeState
@@ -331,3 +332,33 @@ def test_lock_outlasts_a_slow_join(nodes, quorum, joiner, holder):
     assert simulation.run().violation is None
     counters = dict(simulation.network.nodes[holder].executive.counters())
     assert (counters["stats.lck.granted"], counters["stats.lck.lost"]) == (1, 0)
+
+
+@pytest.mark.tier("all", after=2)
+@pytest.mark.parametrize("lead", [-1.0, 0.001, 0.0, 0.002, 0.003, 0.005, 0.008])
+def test_reload_around_the_beginning_of_an_early_term_stops_nothing(lead):
+    """The reload is requested `lead` seconds before a new ring. Once that has a term, another one works."""
+    services = web_on("alpha", "beta")
+    edited = services + web_on("beta").replace("web", "db")
+    cluster = started(FENCE, services)
+    hold(cluster, "gamma", "evt")
+    cluster.conf(edited)
+
+    def reload():
+        cluster.node("beta").executive.services[Reload.id].request(lambda error: None)
+        cluster.node("beta").carry_out()
+
+    def form_new_ring():
+        cluster.totem(3).form_new_ring(cluster.node("gamma").process.now())
+        cluster.node("gamma").carry_out()
+
+    first, second = (reload, form_new_ring) if lead >= 0 else (form_new_ring, reload)
+    first()
+    cluster.pass_time(abs(lead))
+    second()
+    cluster.pass_time(LEASE + 1)
+    assert ledger(cluster, "alpha").facts.ring.has_early_term
+    assert_is_unharmed(cluster, "alpha")
+    cluster.reload(edited)
+    assert cluster.runs("db", "beta")
+    assert_is_unharmed(cluster, "alpha")
