@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
-import shlex
 import signal
 import subprocess
 import sys
@@ -17,13 +15,10 @@ import libais
 from aisexec_tools.testing import dev_node
 from aisexec_tools.testing.nodes import TIMEOUT, Node
 from tests.harness.pages import ROOT, Block, blocks
+from tests.harness.shared.first_program import FILES, PAGE, follow_page
 
 pytestmark = pytest.mark.executed
 
-PAGE = ROOT / "docs/programming/python.md"
-TOKEN = re.compile(r"(?<=fencing token )\d+")
-
-FILES = dict(re.findall(r"Save this as `(.*?)`:\n\n```python\n(?s:(.*?))```", PAGE.read_text()))
 OTHER_PROGRAMS = [
     block
     for block in blocks([ROOT / "README.md", PAGE])
@@ -31,37 +26,8 @@ OTHER_PROGRAMS = [
 ]
 
 
-def transcript() -> list[tuple[str, str]]:
-    """Return the page's shell commands, each with the output that the page shows."""
-    text = "".join(block.text for block in blocks([PAGE]) if not block.language)
-    return re.findall(r"^\$ (.*)\n((?:[^$].*\n)*)", text, re.M)
-
-
 def test_the_steps_print_what_the_page_shows(tmp_path: Path) -> None:
-    (build, _), (start, announcement), *steps = transcript()
-    assert build == "make"
-    assert len(steps) >= len(FILES) == 3
-    (tmp_path / ".venv").symlink_to(sys.prefix)
-    for name, text in FILES.items():
-        (tmp_path / name).write_text(text)
-    # The socket's path must be short, and the programs print line by line, as in a terminal.
-    environment = {**os.environ, "TMPDIR": "/tmp", "PYTHONUNBUFFERED": "1"}
-    options = {"cwd": tmp_path, "env": environment, "stdout": subprocess.PIPE, "text": True}
-
-    with subprocess.Popen(shlex.split(start), **options) as daemon:
-        try:
-            assert daemon.stdout.readline() == announcement.splitlines(keepends=True)[0]
-            export = daemon.stdout.readline()
-            assert export.startswith("export AISEXEC_SOCKET_DIR=/tmp/aisexec-dev-")
-            for command, shown in steps:
-                shell = ["bash", "-c", export + command]
-                done = subprocess.run(shell, stderr=subprocess.STDOUT, timeout=TIMEOUT, **options)
-                assert (done.returncode, TOKEN.sub("", done.stdout)) == (0, TOKEN.sub("", shown))
-                tokens = [int(token) for token in TOKEN.findall(done.stdout)]
-                assert tokens == sorted(set(tokens))
-        finally:
-            daemon.send_signal(signal.SIGINT)
-    assert daemon.returncode == 0
+    follow_page(Path(sys.prefix), tmp_path, os.environ)
 
 
 @pytest.fixture(scope="module")
