@@ -8,23 +8,25 @@ from itertools import pairwise, permutations
 import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
-from aisexec.icmap import u32
+from aisexec.icmap import u8, u32
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.base.messages import OLDEST_LEVEL
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.failover.amf.admin.what_if import STOPS_FIRST
 from aisexec.services.failover.amf.cluster import quorum_wait
 from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX, SLOW_ACTION_TIME
+from aisexec.services.ledger import changes
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health, NodeState
 from aisexec_tools.sim.checkers import last_vote
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.programs.device import QuorumDevice
 from tests.conftest import variant
-from tests.harness.failover import NAMES, Failover
+from tests.harness.failover import NAMES, Failover, described
 from tests.harness.shared.sim import amf_aware_services
 from tests.harness.shared.sim.clusters import three
 from tests.harness.shared.sim.configurations import FENCE, TWO, service
+from tests.harness.shared.sim.nodes import ledger_of
 from tests.harness.shared.sim.replicated_database import DEVICE, Database
 
 SAVE_TIME = 12.0
@@ -48,6 +50,7 @@ safAmfCluster = demo {
     }
 }
 """
+PAIR_KEYS = {"quorum.expected_votes": u32(2), "quorum.two_node": u8(1)}
 NO_QUORUM = "nobody: there is no quorum"
 
 fencing = pytest.mark.parametrize("keys", [{}, FENCE], ids=["unfenced", "fenced"])
@@ -572,3 +575,57 @@ def test_nothing_changes_beside_a_member_of_the_previous_release(keys):
     assert not cluster.wait(lambda: cluster.engine().table.shutdowns, 0.5)
     assert not cluster.node("beta").up
     assert cluster.db.state == "active"
+
+
+def shrunk_to_a_pair():
+    """Remove gamma and shorten the lease, as `aisctl node remove` does. That delays the commit."""
+    cluster = Servers(keys={"runtime.config.totem.lease": u32(9000)})
+    cluster.shut_down("gamma")
+    for name in ("alpha", "beta"):
+        node = cluster.node(name)
+        keys = {**node.options.keys, "runtime.config.totem.lease": u32(7000), **PAIR_KEYS}
+        addresses = {nodeid: node.options.addresses[nodeid] for nodeid in (1, 2)}
+        quorum = replace(TWO, expected_votes=2)
+        amf = described(DB, 3, without="gamma")
+        node.options = replace(node.options, keys=keys, addresses=addresses, quorum=quorum, amf=amf)
+    cluster.node("alpha").reload()
+    cluster.pass_time(1)
+    assert ledger_of(cluster, 1).facts.memory.charters.is_changing
+    return cluster
+
+
+def test_shutdown_awaits_the_commit_that_makes_its_vote_unnecessary():
+    cluster = shrunk_to_a_pair()
+    cluster.begin_wait()
+    assert cluster.exits("beta", within=10)
+    cluster.pass_time(20)
+    assert_undisturbed(cluster)
+
+
+def test_service_moves_while_its_node_awaits_a_commit():
+    cluster = shrunk_to_a_pair()
+    cluster.begin_wait(waiting="alpha")
+    assert cluster.exits("alpha", within=SAVE_TIME)
+    cluster.pass_time(20)
+    cluster.assert_no_harm()
+    assert cluster.starts() == cluster.active() == ["beta"]
+
+
+def test_services_stop_in_order_if_the_awaited_commit_does_not_come(monkeypatch):
+    cluster = shrunk_to_a_pair()
+    monkeypatch.setattr(changes, "is_stored", lambda *_: False)
+    cluster.begin_wait()
+    assert cluster.exits("beta", within=10 + quorum_wait.COMMIT_MARGIN + SAVE_TIME)
+    cluster.assert_no_harm()
+    assert not cluster.active()
+
+
+@pytest.mark.parametrize("event", ["leave", "power_off", "reload"])
+def test_wait_for_a_commit_ends_whatever_happens_to_the_peer(event):
+    cluster = shrunk_to_a_pair()
+    cluster.begin_wait()
+    getattr(cluster.node("alpha"), event)()
+    assert cluster.exits("beta", within=2 * SAVE_TIME)
+    assert not cluster.starts()
+    if event != "power_off":
+        cluster.assert_no_harm()

@@ -20,7 +20,7 @@ from aisexec.services.fencing.boot_wait import BOOT_TIME_KEY
 from aisexec.services.fencing.messages import Departure
 from aisexec.services.fencing.policy_warning import PolicyWarning
 from aisexec.services.ledger import changes, settings
-from aisexec.services.ledger.charter import Charters, Use, united
+from aisexec.services.ledger.charter import Charters, Use, Voters, united
 from aisexec.services.ledger.decision import Absence, Decision, judge
 from aisexec.services.ledger.facts import UNLISTED, Facts, StopTimes, Wait
 from aisexec.services.ledger.fences import Fences
@@ -389,6 +389,15 @@ class Explanations:
         if not self._context.options.votequorum:
             return True
         return forecast.quorate and self._facts.memory.charters.is_majority(survivors, with_device=True)
+
+    def pending_voters(self) -> Voters | None:
+        """Return the voters of a change whose commit waits only for the members' disks and old leases."""
+        facts = self._facts
+        decision = self._fences.decision
+        if decision.term is None or not facts.memory.charters.is_changing:
+            return None
+        wanted = changes.wanted_charter(facts, decision)
+        return wanted.voters if wanted and changes.may_commit(facts, decision, wanted) else None
 
     def needed_for_restart(self) -> str:
         """Name the absent nodes if a daemon restart without them would cost this node its lease, else "".

@@ -4,6 +4,8 @@ Without quorum, the leases would expire and the guards would kill the services. 
 that its shutdown takes quorum away, which makes the scheduler stop all services. It waits only for those
 stops, and never for another daemon, so any number of nodes can wait at once.
 
+If a change of votes is about to make the vote unnecessary, the node waits for its commit, and nothing stops.
+
 A mismatched member, such as a voter without amf.conf, has no table. The coordinator tells it when to go.
 """
 
@@ -33,6 +35,9 @@ from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
 SYNC_WAIT_MAX: Final = 300.0
 """The most seconds that the wait outlasts a synchronisation, during which no member reports its stops."""
+
+COMMIT_MARGIN: Final = 5.0
+"""The seconds that a change of votes gets for its commit, beyond the old lease for which it may wait."""
 
 
 def are_shutdowns_announced(context: Context, status: NodeStatus) -> bool:
@@ -66,6 +71,7 @@ class QuorumWait:
 
         The first announcement in a new ring counts on these, because `Go` may precede a corrected one.
         """
+        self._began_at = 0.0
         self._progressed_at = 0.0
         self._remaining = 0
         """The number of stops that were outstanding at the latest test for progress."""
@@ -73,13 +79,15 @@ class QuorumWait:
         """The ring of the latest `ServicesStopped`."""
         self._is_overdue = False
         self._was_waiting = False
+        self._awaits_commit = False
+        """True while the members need this vote only until a change is committed. Excludes `takes_quorum`."""
         self.takes_quorum = False
         """True if the members that stay would lack quorum, which the ring still has."""
 
     def begin(self) -> None:
         """Announce the shutdown. This must precede `NodeStopping`, or services could begin to move."""
         if self._timer is None:
-            self._progressed_at = self._context.now
+            self._began_at = self._progressed_at = self._context.now
             self._timer = self._context.call_later(PROGRESS_INTERVAL, self._on_timer)
             self.update()
 
@@ -123,14 +131,18 @@ class QuorumWait:
             self._leaving.update(status.table.shutdowns)
         members = frozenset(self._context.members)
         if not self._may_announce or status.table.is_in_maintenance(status.nodeid):
-            self.takes_quorum = False
+            is_needed = False
         elif status.synchronised:
             has_term = self._ledger.decision.term is not None and self._has_quorum(members)
-            self.takes_quorum = has_term and self._is_needed(members, self._has_quorum)
+            is_needed = has_term and self._is_needed(members, self._has_quorum)
+            self._awaits_commit = is_needed and not self._is_needed(members, self._has_quorum_after_commit)
         else:
             # Votequorum is still counting the new ring, so only the ledger's charters can be asked.
             is_needed = self.takes_quorum or self._is_needed(members, self._is_majority)
-            self.takes_quorum = is_needed and self._is_majority(members)
+            is_needed = is_needed and self._is_majority(members)
+        commit_time = self._ledger.facts.memory.charters.awaited_lease + COMMIT_MARGIN
+        self._awaits_commit &= is_needed and self._context.now < self._began_at + commit_time
+        self.takes_quorum = is_needed and not self._awaits_commit
 
     def _is_needed(self, members: Set[int], suffices: Callable[[Set[int]], bool]) -> bool:
         others = members - {self._status.nodeid}
@@ -142,12 +154,19 @@ class QuorumWait:
     def _has_quorum(self, nodes: Set[int]) -> bool:
         return self._ledger.explain.would_have_term(nodes, self._quorum.forecast(nodes))
 
+    def _has_quorum_after_commit(self, nodes: Set[int]) -> bool:
+        voters = self._ledger.explain.pending_voters()
+        is_majority = voters is not None and voters.is_majority(nodes, with_device=True)
+        return is_majority and self._quorum.forecast(nodes).quorate
+
     def _is_majority(self, nodes: Set[int]) -> bool:
         return self._ledger.explain.would_have_term(nodes, Forecast(quorate=True))
 
     @property
     def is_waiting(self) -> bool:
-        """True while the daemon has to stay, because a member has a service that can still stop."""
+        """True while the daemon has to stay, for a commit or for a service that can still stop."""
+        if self._awaits_commit:
+            return True
         if not self.takes_quorum or self._is_overdue:
             return False
         status = self._status
@@ -185,7 +204,8 @@ class QuorumWait:
             self._is_overdue = True
             text = f"Shutdown continues, because no service has made progress for {limit:.0f} s"
             context.log(LOG_WARNING, text)
-        if self.is_waiting and not self._was_waiting:
+        awaits_stops = self.is_waiting and self.takes_quorum
+        if awaits_stops and not self._was_waiting:
             text = "Shutdown waits for all services to stop, because the other nodes will have no quorum"
             context.log(LOG_NOTICE, text)
-        self._was_waiting = self.is_waiting
+        self._was_waiting = awaits_stops
