@@ -4,6 +4,9 @@ Commands that scripts call in loops define up to a hundred structures each time 
 `typing.NamedTuple`, this saves 19 % of the instructions of `corosync-cmapctl -h` (126 instead of 156 million)
 and 31 % of `corosync-quorumtool -h` (150 instead of 219 million), counted by cachegrind under `python3.11 -S`
 with cached bytecode.
+
+The classes also take less memory, but creating an instance is slower.  The daemon therefore uses them for its
+configuration, status and commands, and not for messages.
 """
 
 from __future__ import annotations

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from enum import Enum
 from functools import cache
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.grammar import Item, Section
 from aisexec.config.problems import Where
 from aisexec.config.schema import OLD_SECTIONS, keys, open_sections, section_docs, transport_named
 from aisexec.config.secrets import NOT_SHOWN, SECRET, may_be_secret
 from aisexec.config.types.findings import Finding
+from aisexec_ipc.structure import NamedTuple
 
 _AGREED_KEYS: Final = ("totem.lease", "amf.fence_required", "amf.two_node_takeover", "lck.two_node_takeover")
 """The keys that only propose a rule to the ledger. The stricter value applies until the members commit it."""

@@ -8,12 +8,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.fence_keys import fence_topology
 from aisexec.config.schema import Values
 from aisexec.services.fencing.fence_agents import LOGIN_OPTION
 from aisexec.services.fencing.fence_topology import Device
+from aisexec_ipc.structure import NamedTuple
 
 REMEDY: Final = "give each node its own plug or address, as in 'node: NAME plug=PLUG'"
 

@@ -7,9 +7,10 @@ import re
 from collections.abc import Callable
 from functools import cached_property
 from pathlib import Path, PurePosixPath
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.disks import Source, device_path
+from aisexec_ipc.structure import NamedTuple
 
 FSTAB: Final = "/etc/fstab"
 

@@ -6,7 +6,7 @@ import ipaddress
 import time
 from collections.abc import Callable
 from itertools import count
-from typing import Final, NamedTuple
+from typing import Final
 from urllib.parse import urlsplit
 
 from aisexec.config.files import read_file
@@ -18,6 +18,7 @@ from aisexec.config.schema import Values, validate
 from aisexec.config.types.expiry import Role, renewal
 from aisexec.config.types.options import Principals, Right
 from aisexec.config.uidgid import UidGid
+from aisexec_ipc.structure import NamedTuple
 
 PORT: Final = 2379
 LISTENERS_MAX: Final = 16

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
 from aisexec.config.encoding import unreadable, without_mark
 from aisexec.config.limits import (
@@ -22,6 +21,7 @@ from aisexec.config.limits import (
 from aisexec.config.problems import Problems, Where
 from aisexec.config.secrets import may_be_secret
 from aisexec.config.stray_text import hidden
+from aisexec_ipc.structure import NamedTuple
 
 BLANKS = " \t\udca0"
 """Characters that are trimmed. The last is the raw byte 0xA0, which some editors write for a space."""

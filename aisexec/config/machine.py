@@ -11,7 +11,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import cache, partial
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from aisexec.config.certificates import read_expiries
 from aisexec.config.fstab import Fstab
@@ -26,6 +26,7 @@ from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE, is_service, par
 from aisexec.config.unit_directories import UnitDirectories
 from aisexec.net import _libcrypto
 from aisexec.net.knet.settings import COMPRESSIONS
+from aisexec_ipc.structure import NamedTuple
 
 if TYPE_CHECKING:
     from aisexec.net.rdma.port import Port

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple
+from typing import Literal
 
 from aisexec.config.types.cluster import NOTHING, Cluster
 from aisexec.config.types.options import Principals, Right
@@ -12,6 +12,7 @@ from aisexec.config.types.quorum import QuorumOptions
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.net.settings import NetworkSettings
 from aisexec.totem.settings import Settings
+from aisexec_ipc.structure import NamedTuple
 
 
 class Derived(NamedTuple):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import os
-from typing import Literal, NamedTuple, cast
+from typing import Literal, cast
 
 from aisexec.config.machine import IFF_UP, LocalAddress, Machine
 from aisexec.config.model import Network
@@ -16,6 +16,7 @@ from aisexec.config.schema import Values, transport_named
 from aisexec.config.types.options import DEFAULT_PORT
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.net.rdma.limits import DATAGRAM_DEFAULT
+from aisexec_ipc.structure import NamedTuple
 
 BROADCAST = "255.255.255.255"
 

@@ -6,7 +6,6 @@ import ipaddress
 import re
 from collections.abc import Iterator, Mapping
 from itertools import groupby
-from typing import NamedTuple
 
 from aisexec.config.limits import KNET_NODEID_MAX, LINKS_MAX, NODES_MAX
 from aisexec.config.machine import Machine
@@ -15,6 +14,7 @@ from aisexec.config.problems import Problems, Where
 from aisexec.config.resolver import IPAddress, numeric_address
 from aisexec.config.schema import Values, transport_named
 from aisexec.config.stray_text import inner
+from aisexec_ipc.structure import NamedTuple
 
 FAMILIES = {"ipv4": (4,), "ipv6": (6,), "ipv4-6": (4, 6), "ipv6-4": (6, 4)}
 """The IP versions that each value of ip_version accepts, in order of preference."""

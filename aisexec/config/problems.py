@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import NamedTuple
 
 from aisexec.config.types.findings import Finding
 from aisexec.exit_codes import ExitCode
+from aisexec_ipc.structure import NamedTuple
 
 
 class Where(NamedTuple):

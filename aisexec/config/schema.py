@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from configobj import ConfigObj
 from configobj.validate import ValidateError, Validator
@@ -18,6 +18,7 @@ from aisexec.config.problems import Problems, Where
 from aisexec.config.secrets import SECRET
 from aisexec.config.stray_text import inner, stray_text_in
 from aisexec.exit_codes import ExitCode
+from aisexec_ipc.structure import NamedTuple
 
 MANY = "__many__"
 """configobj's name for the specification that applies to all sections not listed by name."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from typing import NamedTuple
 
 from aisexec.config.keyfile import KeyFileError, looks_edited
 from aisexec.config.limits import KEY_SIZE_MAX, KEY_SIZE_MIN
@@ -14,6 +13,7 @@ from aisexec.config.problems import Problems, Where
 from aisexec.config.schema import Values, transport_named
 from aisexec.net.knet.settings import Crypto
 from aisexec.net.settings import Security
+from aisexec_ipc.structure import NamedTuple
 
 CIPHERS = frozenset({"aes256", "aes192", "aes128", "chacha20", "sober128"})
 

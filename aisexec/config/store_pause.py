@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from math import ceil
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.failover_report import fence_awaits_lease, ring_loss, ring_terms
 from aisexec.config.fence_keys import fence_topology
@@ -14,6 +14,7 @@ from aisexec.config.types.failover_time import QNETD_WAIT, failover_times
 from aisexec.icmap import Value, u32
 from aisexec.services.fencing.fence_topology import Level
 from aisexec_ipc.state_keys import STORE_PAUSE_KEY
+from aisexec_ipc.structure import NamedTuple
 
 RESUME_TIME: Final = 1.0
 """Seconds allowed for a new ring to synchronise and to write its view to the disks."""

@@ -5,7 +5,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
+
+from aisexec_ipc.structure import NamedTuple
 
 LAYERS_MAX = 3
 """Maximum layers of stray text removed from a value, such as quotes, then a comment, then a comma."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from aisexec.config.limits import (
     KNET_NETMTU_MAX,
@@ -23,6 +22,7 @@ from aisexec.net.rdma.limits import DATAGRAM_DEFAULT, DATAGRAM_MAX
 from aisexec.net.rdma.wire import HEADER_SIZE as RDMA_HEADER
 from aisexec.totem.settings import Settings
 from aisexec.totem.ticks import EARLY_TOKEN_MIN
+from aisexec_ipc.structure import NamedTuple
 
 MINIMUM = 30
 """The minimum timeout in milliseconds: three ticks of a kernel with HZ=100."""

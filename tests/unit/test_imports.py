@@ -20,7 +20,7 @@ BORDER = {
     f"aisexec_ipc.{name}"
     for name in (
         "_event_batch", "errors", "history", "kv", "kv_codec", "kv_filters", "layout", "layouts", "limits",
-        "state_keys", "status", "votes",
+        "state_keys", "status", "structure", "votes",
     )
 }
 """The IPC modules that both the daemon's services and their clients need."""
@@ -150,6 +150,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec_guard.kernel.accounts",
         "aisexec_guard.kernel.netlink",
         "aisexec_ipc.state_keys",
+        "aisexec_ipc.structure",
         "aisexec_ipc.votes",
         "aisexec.exit_codes",
         "aisexec.icmap",
@@ -160,7 +161,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     },
     "aisexec.config.types": {"aisexec.totem", "aisexec_guard.protocol", *UNIT_DEFINITION, *SHARED, *BORDER},
     "aisexec.services.base": BELOW_SERVICES,
-    "aisexec.services": {"aisexec_ipc.structure", *BELOW_SERVICES},
+    "aisexec.services": BELOW_SERVICES,
     "aisexec.node": {"aisexec.services", *BELOW_SERVICES},
     "aisexec_tools.sim": {
         "aisexec_guard.codec",

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections import ChainMap
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import NamedTuple
 
 from aisexec.config.amf.attributes import (
     CAPABILITIES,
@@ -41,6 +40,7 @@ from aisexec.config.types.cluster import (
     Times,
     Unit,
 )
+from aisexec_ipc.structure import NamedTuple
 
 
 class Scope(NamedTuple):

@@ -9,11 +9,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
 from aisexec.config.encoding import unreadable, without_mark
 from aisexec.config.limits import FILE_SIZE_MAX, SECTION_DEPTH_MAX, SYNTAX_ERRORS_MAX
 from aisexec.config.problems import Problems, Where
+from aisexec_ipc.structure import NamedTuple
 
 _CODE = re.compile(r"""(?:[^"'#]|"[^"]*"|'[^']*'|["']|(?<!\s)#)*""")
 _HEAD = re.compile(r"(?P<word>\w+)(?:\s*=\s*|\s+|$)(?P<name>[^{}]*?)\s*")

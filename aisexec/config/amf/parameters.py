@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
-from typing import Final, NamedTuple
+from typing import Final
+
+from aisexec_ipc.structure import NamedTuple
 
 _PARAMETER: Final = re.compile(r"<parameter\b([^>]*)>")
 _ACTION: Final = re.compile(r"<action\b([^>]*)>")

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.amf.building import Builder
 from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.types.cluster import Component, Kind
+from aisexec_ipc.structure import NamedTuple
 
 EVERY: Final = ("all", "yes", "true")
 

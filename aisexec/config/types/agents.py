@@ -8,7 +8,9 @@ it converts to steps of other kinds.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final
+
+from aisexec_ipc.structure import NamedTuple
 
 
 class KnownAgent(NamedTuple):

@@ -12,9 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from enum import Enum
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from aisexec.config.types import cluster as model
+from aisexec_ipc.structure import NamedTuple
 
 
 class Form(NamedTuple):

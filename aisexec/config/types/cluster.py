@@ -10,9 +10,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from enum import Enum, IntEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.agents import UNKNOWN_AGENT, KnownAgent, agent_in
+from aisexec_ipc.structure import NamedTuple
 
 DLM_AGENT: Final = "/usr/lib/ocf/resource.d/aisexec/dlm"
 """The name of ocf:aisexec:dlm in commands. It is the same on all nodes, wherever aisexec is installed."""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from itertools import combinations
-from typing import NamedTuple
 
 from aisexec.config.types.cluster import Cluster, Component, Group
 from aisexec.config.types.disks import device_of, is_disk, may_be_disk
+from aisexec_ipc.structure import NamedTuple
 
 
 class Disk(NamedTuple):

@@ -9,9 +9,10 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Set
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Component, Group, Kind
+from aisexec_ipc.structure import NamedTuple
 
 DISK_REMEDY: Final = (
     "Set self_fence in section amf (with three nodes or a quorum device), or configure a fence device"

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import re
 from enum import Enum, auto
-from typing import Final, NamedTuple
+from typing import Final
+
+from aisexec_ipc.structure import NamedTuple
 
 WARNING_DAYS: Final = 30
 DAY: Final = 24 * 3600

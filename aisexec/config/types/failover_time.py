@@ -5,10 +5,11 @@ Nothing is decided here. The simulator's checker "failover time" compares the re
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.lease_length import lease_length, takeover_time
 from aisexec.totem.ticks import drop_time, tick_of
+from aisexec_ipc.structure import NamedTuple
 
 QNETD_WAIT: Final = 1.2
 """corosync-qnetd waits for a silent node for this multiple of the quorum device's timeout.

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import NOTHING, Cluster
 from aisexec.config.types.findings import Finding, Findings
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import Value
 from aisexec.totem.settings import Settings
+from aisexec_ipc.structure import NamedTuple
 
 DEFAULT_PORT: Final = 5405
 """The UDP port of link 0, unless `mcastport` is set."""

@@ -12,10 +12,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from enum import StrEnum
 from itertools import chain
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import SHIPPED_SCRIPTS, Cluster, Component, Kind, Unit, is_service_block
 from aisexec.config.types.disks import may_be_disk, mount_unit_of, pool_of, source_of
+from aisexec_ipc.structure import NamedTuple
 
 VALIDATE: Final = "validate-all"
 _REJECTIONS: Final = (4, 5, 6)

@@ -11,10 +11,11 @@ import ipaddress
 import posixpath
 import struct
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import META, Component, Kind
 from aisexec.config.types.disks import device_of, may_be_disk
+from aisexec_ipc.structure import NamedTuple
 
 _WIRE: Final = struct.Struct("!BIQ")
 KEY_SIZE: Final = _WIRE.size

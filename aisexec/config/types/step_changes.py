@@ -8,9 +8,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 from itertools import count, groupby
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import DEFAULT_TIMES, Cluster, Component, Group, Kind
+from aisexec_ipc.structure import NamedTuple
 
 LONE_NAMES: Final = frozenset(("safComp=program", "safComp=unit"))
 """The names of a service's only program. It gets another name when the service gets a second program."""

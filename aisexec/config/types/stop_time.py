@@ -10,10 +10,11 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence, Set
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Component, Kind, Unit
 from aisexec.config.types.disks import is_disk
+from aisexec_ipc.structure import NamedTuple
 
 CLEANUP_STEP_TIMEOUT: Final = 10.0
 """The seconds that a service's `cleanup` command gets when the lease has expired, as in release 1.4.0."""

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import ClassVar, NamedTuple, cast
+from typing import ClassVar, cast
 
 from aisexec.config.types.options import ConfigResult, Reconfiguration
 from aisexec.icmap import Icmap, i32, text
@@ -53,6 +53,7 @@ from aisexec.services.configuration.definitions.engine import Definitions
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.ratelimit import RateLimit
+from aisexec_ipc.structure import NamedTuple
 
 CHECK, VERDICT = range(2)
 CFG_ID = 1

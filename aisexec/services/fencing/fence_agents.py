@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.secret_names import SECRET_NAME
+from aisexec_ipc.structure import NamedTuple
 
 IS_ON: Final = 0
 IS_OFF: Final = 2

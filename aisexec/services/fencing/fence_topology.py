@@ -10,12 +10,13 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from enum import StrEnum
 from itertools import count, takewhile
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.icmap import Icmap
 from aisexec.services.base.programs import Command
 from aisexec.services.fencing import fence_agents
 from aisexec.services.fencing.fence_agents import HIDDEN, agent_input, hide_secrets, read_agent, split_options
+from aisexec_ipc.structure import NamedTuple
 
 DEVICE_PREFIX: Final = "amf.fence_device."
 """The keys of a `fence_device` section follow this prefix and the section's position."""

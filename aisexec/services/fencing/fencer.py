@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Set
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.failover_time import FENCE_DELAY_MS
 from aisexec.services.base.lease import configured_lease
@@ -38,6 +38,7 @@ from aisexec.services.fencing.tasks import (
 )
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 from aisexec_ipc.status.advice import confirm_off
+from aisexec_ipc.structure import NamedTuple
 
 STATUS_TIMEOUT: Final = 5.0
 """Seconds for the device to report "off" after a fence agent's off action has succeeded."""

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.base.typed_json import plain, typed
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE: Final = 26
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from aisexec.services.base.programs import HUNG_BEFORE_EXEC, Clean, ProgramEvent, Ran, describe_failure
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON
 from aisexec.services.fencing.fence_topology import Device
+from aisexec_ipc.structure import NamedTuple
 
 FIRST_REQUEST: Final = 2**60
 """The lowest number of a guard request for fencing."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import Enum, auto
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.fencing.agent_metadata import AgentMetadata
 from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON
@@ -28,6 +28,7 @@ from aisexec.services.fencing.tasks import (
     problem_of,
 )
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
+from aisexec_ipc.structure import NamedTuple
 
 CHECK_INTERVAL: Final = 10.0
 """Seconds between two checks that this node still has access."""

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, TypeVar
 
 from aisexec.services.base.typed_json import plain, typed
 from aisexec.services.history.limits import HISTORY_TEXT_MAX, RUNNING_ACTIONS_MAX
 from aisexec_ipc.history import EventKind
 from aisexec_ipc.layouts.amf import HaState
+from aisexec_ipc.structure import NamedTuple
 
 RUN: Final = "run"
 """The action of an entry which says that a step has ended by itself."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator, Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.journal.limits import SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN, SEGMENT_ROOM
 from aisexec.services.base.machine import DiskProbe
@@ -15,6 +15,7 @@ from aisexec.services.disk.faults import printable
 from aisexec.services.notices.latches import CLEAR_PERCENT, RAISE_PERCENT, Finding, Reading
 from aisexec_ipc import kv
 from aisexec_ipc.status.health import NoticeKind
+from aisexec_ipc.structure import NamedTuple
 
 MIB: Final = 1024 * 1024
 

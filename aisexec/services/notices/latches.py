@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec_ipc.status.health import NoticeKind
+from aisexec_ipc.structure import NamedTuple
 
 RAISE_PERCENT: Final = 80
 """A notice is raised at this share of a limit."""

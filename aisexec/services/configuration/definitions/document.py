@@ -5,13 +5,14 @@ from __future__ import annotations
 import zlib
 from functools import cache, lru_cache
 from types import UnionType
-from typing import Any, Final, NamedTuple, get_args, get_type_hints
+from typing import Any, Final, get_args, get_type_hints
 
 from aisexec.config.types.canonical import FORMS, as_json
 from aisexec.config.types.cluster import NOTHING, Cluster
 from aisexec.services.base.typed_json import typed
 from aisexec.services.configuration.definitions.limits import DEFINITIONS_BYTES_MAX
 from aisexec.services.configuration.definitions.messages import NO_FILE
+from aisexec_ipc.structure import NamedTuple
 
 
 class Document(NamedTuple):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.agent_metadata import reloadable_variables
 from aisexec.config.types.cluster import Cluster, Component, Group, Kind
@@ -20,6 +20,7 @@ from aisexec.config.types.step_changes import (
 )
 from aisexec.icmap import Value
 from aisexec.services.configuration.distribution.messages import Action, ServiceChange
+from aisexec_ipc.structure import NamedTuple
 from aisexec_ipc.votes import TieBreaker, is_two_node, votes_needed
 
 Effect = tuple[Action, str]

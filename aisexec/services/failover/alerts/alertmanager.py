@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import EventKind
 from aisexec.services.failover.alerts.messages import Event
+from aisexec_ipc.structure import NamedTuple
 
 OPEN_TIME: Final = 10 * 365 * 86_400
 """The seconds for which a problem fires. Without an end, Alertmanager would resolve it within minutes."""

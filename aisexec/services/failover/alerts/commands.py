@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Alert, EventKind, Hook, LocalState, WebhookFormat
 from aisexec.config.types.stop_cause import StopCause
@@ -15,6 +15,7 @@ from aisexec.services.failover.alerts.alertmanager import alerts_for
 from aisexec.services.failover.alerts.chat import chat_request
 from aisexec.services.failover.alerts.messages import Event
 from aisexec_guard.protocol import NOT_SHOWN, NOTIFIER, RETRY_AFTER_MAX, SECRET_MIN, Notification
+from aisexec_ipc.structure import NamedTuple
 
 PACEMAKER_VERSION: Final = "2.1.0"
 """The release whose interface for alert agents is provided."""

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Instance
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.trouble import failure_of, interruption_of
 from aisexec.services.failover.amf.table.records import PreviousActive
+from aisexec_ipc.structure import NamedTuple
 
 _RETRY_DELAY: Final = re.compile(r"; retrying after \S+ s$")
 """The end of a failure's note. It is cut off, because a ring that may assign nothing retries nothing."""

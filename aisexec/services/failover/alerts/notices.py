@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import EventKind
 from aisexec_ipc.status.health import Notice, NoticeKind
+from aisexec_ipc.structure import NamedTuple
 
 STORE, QUEUES, DISK, CERTIFICATES = "store", "queues", "disk ", "certificates "
 """The subjects. A node's id follows DISK and CERTIFICATES."""

@@ -6,7 +6,7 @@ States are compared, and not changes, so a node that becomes the sender reports 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import EventKind, Instance
 from aisexec.services.base.lease import separate_lease
@@ -35,6 +35,7 @@ from aisexec.services.history.engine import History
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.status.advice import look
 from aisexec_ipc.status.health import Health, ServiceHealth
+from aisexec_ipc.structure import NamedTuple
 
 QUORUM: Final = "quorum"
 NODE, FENCING, HEALTH, PLACE = "node ", "fencing ", "health ", "place "

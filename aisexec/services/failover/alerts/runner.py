@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.deadlines import Deadlines
 from aisexec.services.base.programs import Clean, Command, ProgramEvent, Ran
 from aisexec.services.base.service import Context
+from aisexec_ipc.structure import NamedTuple
 
 FIRST_REQUESTS: Final = {"alert": 2**58, "hook": 2**59}
 """The lowest request numbers, by kind. They lie between those of AMF and those of fencing."""

@@ -6,7 +6,7 @@ validates the command again and applies it.
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Unit
 from aisexec.services.failover.amf.admin.planned_moves import danger_of_leaving, tie_to_leader
@@ -34,6 +34,7 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import NO_OP, Entity, Operation, Presence
 from aisexec_ipc.status.advice import Advice, aisctl, confirm_off
+from aisexec_ipc.structure import NamedTuple
 
 
 class Verdict(NamedTuple):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Set
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Group, Instance, Unit
 from aisexec.config.types.failover_time import failover_times
@@ -24,6 +24,7 @@ from aisexec.services.failover.amf.table.state import Table, has_single_active
 from aisexec.services.ledger.charter import Use
 from aisexec_ipc.layouts.amf import Entity, HaState, Row
 from aisexec_ipc.status.health import Release
+from aisexec_ipc.structure import NamedTuple
 
 STOPS_FIRST: Final = "a shutdown first stops it in order, even if the daemon is started again at once"
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import NamedTuple
 
 from aisexec.config.types.cluster import Group
 from aisexec.services.corosync.quorum import MemberVotes
@@ -17,6 +16,7 @@ from aisexec.totem.types import Stall
 from aisexec_ipc.layouts.amf import Entity
 from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Obstacle, act, bring_back
 from aisexec_ipc.status.health import Health, Release, abbreviate
+from aisexec_ipc.structure import NamedTuple
 
 
 class Absence(NamedTuple):
