@@ -197,12 +197,13 @@ groups:
             The machine is off or unreachable, or aisexec-exporter has stopped. If the node was removed
             permanently, this alert clears after a day.
 
-      # A node without quorum reports the others as "unknown", so it does not raise this alert.
+      # A node without quorum does not raise this alert: the absent node may have joined another partition.
       - alert: AisexecNodeMissing
         expr: >-
           max by (job, cluster, node, name)
           (sum without (state) (aisexec_node_state{state=~"lost|off"})
           * on (instance, job) group_left (cluster) aisexec_cluster_info
+          and on (instance, job) aisexec_quorate == 1
           unless on (instance, job) aisexec:sees_planned_absence) == 1
         for: 1m
         labels: {severity: warning}
