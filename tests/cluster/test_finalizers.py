@@ -179,6 +179,8 @@ def test_forked_child_leaves_the_postponed_calls_to_its_parent(node, mode):
             abandon(Finalizer(lambda: queue.put(b"parent")))
             collect_in_call()
             time.sleep(0)
+            if gevent := sys.modules.get("gevent"):  # it misses a child that exits before fork() returns
+                gevent.get_hub().loop.install_sigchld()
             child = os.fork()
             if child == 0:
                 abandon(suspended_in(cluster.lock("forking")))

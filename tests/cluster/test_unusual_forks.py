@@ -131,6 +131,7 @@ assert library.cpg_fd_get(handle, ctypes.byref(descriptor)) == CsError.OK
 inode = os.fstat(descriptor.value).st_ino
 waiting = gevent.spawn(gevent.socket.wait_read, descriptor.value)
 gevent.idle()
+gevent.get_hub().loop.install_sigchld()  # else gevent misses a child that exits before fork() returns
 
 if (pid := os.fork()) == 0:
     assert os.fstat(descriptor.value).st_ino != inode  # a copy would hide the parent's exit
