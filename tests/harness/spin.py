@@ -24,7 +24,7 @@ def verify(model, options, directory, *, is_large=False):
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
-    level, depth = ("-O1", "-m6000000") if is_large else ("-O0", "-m500000")
+    level, depth = ("-O1", "-m12000000") if is_large else ("-O0", "-m500000")
     run("spin", *(f"-D{option}" for option in options.split()), "-a", shutil.copy(model, directory))
     run("gcc", level, "-w", "-DSAFETY", "-DNOREDUCE", "-DNOFAIR", "-DMEMLIM=4000", "-o", "pan", "pan.c")
     return run("./pan", "-E", "-n", "-w22", depth)
