@@ -60,6 +60,11 @@ class Node(Protocol):
     def world(self) -> World: ...
 
 
+def _starts(request: Run) -> bool:
+    """Return True if a command starts or promotes something. A replica's stop also notifies and demotes."""
+    return request.keeps and request.argv[-1] not in ("notify", "demote")
+
+
 class Components:
     """Derives the records from the kernel's holdings. It asks the core only why something is missing."""
 
@@ -185,7 +190,7 @@ class Components:
             type(request) is Keep and request.key in ("", STOPPING_KEY)
         ):
             self._ending_since.setdefault(service_of(request.component), self._node.world.now)
-        elif type(request) in (Start, AddAddress, Mount) or (type(request) is Run and request.keeps):
+        elif type(request) in (Start, AddAddress, Mount) or (type(request) is Run and _starts(request)):
             for name in (request.component, service_of(request.component)):  # type: ignore[attr-defined]
                 self._ending_since.pop(name, None)
         elif type(request) is Disconnected and self._driver.core is not None:
