@@ -14,6 +14,7 @@ from aisexec.services.base.messages import OLDEST_LEVEL
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.failover.amf.admin.what_if import STOPS_FIRST
 from aisexec.services.failover.amf.cluster import quorum_wait
+from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX, SLOW_ACTION_TIME
 from aisexec.services.ledger import changes
 from aisexec_ipc.layouts.amf import Operation
@@ -577,16 +578,16 @@ def test_nothing_changes_beside_a_member_of_the_previous_release(keys):
     assert cluster.db.state == "active"
 
 
-def shrunk_to_a_pair():
+def shrunk_to_a_pair(text=DB, **times):
     """Remove gamma and shorten the lease, as `aisctl node remove` does. That delays the commit."""
-    cluster = Servers(keys={"runtime.config.totem.lease": u32(9000)})
+    cluster = Servers(text, keys={"runtime.config.totem.lease": u32(9000)}, **times)
     cluster.shut_down("gamma")
     for name in ("alpha", "beta"):
         node = cluster.node(name)
         keys = {**node.options.keys, "runtime.config.totem.lease": u32(7000), **PAIR_KEYS}
         addresses = {nodeid: node.options.addresses[nodeid] for nodeid in (1, 2)}
         quorum = replace(TWO, expected_votes=2)
-        amf = described(DB, 3, without="gamma")
+        amf = described(text, 3, without="gamma")
         node.options = replace(node.options, keys=keys, addresses=addresses, quorum=quorum, amf=amf)
     cluster.node("alpha").reload()
     cluster.pass_time(1)
@@ -609,6 +610,21 @@ def test_service_moves_while_its_node_awaits_a_commit():
     cluster.pass_time(20)
     cluster.assert_no_harm()
     assert cluster.starts() == cluster.active() == ["beta"]
+
+
+def test_dependent_stops_first_if_the_wait_for_a_commit_begins_during_a_reload():
+    text = DB + service("shop", "unit = shop.service", "nodes = beta", "after = db")
+    cluster = shrunk_to_a_pair(text, needs=1.0, shop_needs=4.0)
+    amf = described(text + service("other", "run = /bin/other"), 3, without="gamma")
+    for node in map(cluster.node, ("alpha", "beta")):
+        node.options = replace(node.options, amf=amf)
+    cluster.node("alpha").reload()
+    assert cluster.wait(lambda: cluster.engine("alpha")._supervisor._local.host.mode is Mode.HOLD, 3)
+    cluster.node("alpha").leave()
+    assert cluster.wait(lambda: cluster.db.state != "active", 20)
+    assert cluster.unit("beta", "shop").state == "inactive"
+    assert cluster.exits("alpha", within=SAVE_TIME)
+    cluster.assert_no_harm()
 
 
 def test_services_stop_in_order_if_the_awaited_commit_does_not_come(monkeypatch):

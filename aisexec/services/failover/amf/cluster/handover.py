@@ -59,7 +59,7 @@ class Handover:
         """True while the scheduler moves this node's services."""
         return self._timer is not None
 
-    def begin(self, *, takes_quorum: bool) -> None:
+    def begin(self, *, is_vote_needed: bool) -> None:
         """Send `NodeStopping`, which asks the cluster to move this node's services.
 
         There is no handover if a member has no quorum provider.
@@ -74,7 +74,7 @@ class Handover:
         # all services together with their dependents on other nodes.
         units = self._local.neighbours.units.values()
         has_replica = any(unit.is_busy and status.table.has_replicas(unit.group) for unit in units)
-        may_begin = host.mode is Mode.RUN or (host.mode is Mode.HOLD and (has_replica or takes_quorum))
+        may_begin = host.mode is Mode.RUN or (host.mode is Mode.HOLD and (has_replica or is_vote_needed))
         if status.all_report and may_begin and self._local.is_busy and self._can_proceed:
             self._began_at = self._progressed_at = self._context.now
             self._timer = self._context.call_later(PROGRESS_INTERVAL, self._on_timer)

@@ -163,6 +163,11 @@ class QuorumWait:
         return self._ledger.explain.would_have_term(nodes, Forecast(quorate=True))
 
     @property
+    def is_vote_needed(self) -> bool:
+        """True if the members need this node's vote, even if only until a change is committed."""
+        return self.takes_quorum or self._awaits_commit
+
+    @property
     def is_waiting(self) -> bool:
         """True while the daemon has to stay, for a commit or for a service that can still stop."""
         if self._awaits_commit:

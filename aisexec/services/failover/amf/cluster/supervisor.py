@@ -475,7 +475,7 @@ class Supervisor:
         is_counted_on = status.is_ready or local.is_busy or (is_awaited and local.is_known)
         self.quorum_wait.begin()
         if not status.is_leaving:
-            self._handover.begin(takes_quorum=self.quorum_wait.takes_quorum)
+            self._handover.begin(is_vote_needed=self.quorum_wait.is_vote_needed)
         if is_counted_on:
             status.advance(LifecycleEvent.STOP_WHILE_COUNTED_ON)
         else:
