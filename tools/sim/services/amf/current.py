@@ -10,6 +10,7 @@ from typing import Final
 
 from aisexec_tools.sim.cluster.history import Called, History, Notified, Regular, Started, Violation
 from aisexec_tools.sim.services.amf.cluster import REPLICATED
+from aisexec_tools.sim.services.amf.paused_primaries import with_exact_demotions
 
 PROPERTY = "failover data"
 
@@ -60,7 +61,7 @@ def check(history: History) -> None:
     if history.corrupted or not history.has_exclusive_takeover:
         return
     data, booted = ReplicaData(), set[int]()
-    for record in history.records:
+    for record in with_exact_demotions(history):
         if isinstance(record, Started):
             if record.incarnation[0] in booted and not record.ring_seq:
                 return

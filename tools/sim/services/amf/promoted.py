@@ -14,6 +14,7 @@ from aisexec_tools.sim.cluster.history import (
     Violation,
 )
 from aisexec_tools.sim.services.amf.cluster import REPLICATED
+from aisexec_tools.sim.services.amf.paused_primaries import with_exact_demotions
 
 PROPERTY = "failover replicas"
 
@@ -48,7 +49,7 @@ def check(history: History) -> None:
     known_time = KNOWN_TIME + HOPS * history.jitter
     last: dict[int, Incarnation] = {}
     """The incarnations of the node that was promoted last, and of those that were about to be since."""
-    for record in history.records:
+    for record in with_exact_demotions(history):
         if isinstance(record, Regular):
             replicas.setdefault(record.incarnation[0], _Replica()).ring = record.members, record.at
         elif isinstance(record, Ended):

@@ -11,6 +11,7 @@ from typing import Final
 from aisexec_tools.sim.cluster.agents import DETACHED, FOLLOWS
 from aisexec_tools.sim.cluster.history import History, Notified, Violation
 from aisexec_tools.sim.guard.machine import service_of
+from aisexec_tools.sim.services.amf.paused_primaries import with_exact_demotions
 
 PROPERTY = "relay log"
 
@@ -52,6 +53,6 @@ def check(history: History) -> None:
     if history.corrupted or not history.has_exclusive_takeover:
         return
     services: dict[str, _Service] = {}
-    for record in history.records:
+    for record in with_exact_demotions(history):
         if isinstance(record, Notified) and not record.pid and record.event in EVENTS:
             services.setdefault(service_of(record.content[0]), _Service()).on_event(record)
