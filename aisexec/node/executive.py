@@ -167,6 +167,8 @@ class Executive(NodeState):
         self._is_loaded = self._has_quorum = False
         self._critical = False
         self._first_ring_seq = ring_seq
+        self.joined_in: dict[int, int] = {}
+        """The sequence number of the ring in which each member last joined this node."""
         self._met_while_leaving: set[int] | None = None
         """The members of all rings since `prepare_leave`, or None before it."""
 
@@ -557,6 +559,10 @@ class Executive(NodeState):
     def configuration(self, change: Configuration) -> None:
         """Pass on a configuration change that Totem delivers in total order."""
         self._between_rings = change.transitional
+        self.joined_in = {
+            nodeid: change.ring_id.seq if nodeid in change.joined else self.joined_in.get(nodeid, 0)
+            for nodeid in change.members
+        }
         if self._met_while_leaving is not None:
             self._met_while_leaving.update(change.members)
         self._behind_barrier.submit()

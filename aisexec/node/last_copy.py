@@ -32,8 +32,12 @@ class LastCopy:
         self._sync_deadline = self._settle_deadline = inf
         self._transfers = ""
         """A description of the transfers that were awaited when the ring was last synchronised."""
-        self._leaving: set[int] = set()
-        """The members that have announced their shutdown. The ledger forgets them in each new ring."""
+        self._leaving: dict[int, int | None] = {}
+        """`Executive.joined_in` for each member that has announced its shutdown.
+
+        The ledger forgets these members in each new ring. One that has joined again is staying. It may have
+        restarted so quickly that no ring lacked it.
+        """
 
     def must_wait(self, now: float) -> bool:
         """Return True if the node has to stay for now. Log when a wait begins and ends."""
@@ -50,7 +54,6 @@ class LastCopy:
 
     def _is_needed(self, now: float) -> bool:
         executive = self._executive
-        self._leaving.intersection_update(executive.totem.members)  # a node that returns is staying
         services = [service for service in executive.services.values() if not service.is_absent]
         data = [replicas for service in services for replicas in service.replicas()]
         # Even without data, a restart has to await the members' hellos. Otherwise it would stop the services.
@@ -75,8 +78,9 @@ class LastCopy:
         """Name the data that no staying member has yet, and its receivers. Return "" if there is none."""
         executive = self._executive
         if ledger := cast("Ledger | None", executive.services.get(Ledger.id)):
-            self._leaving.update(ledger.facts.ring.left)
-        staying = set(executive.totem.members) - self._leaving - {executive.nodeid}
+            self._leaving.update((node, executive.joined_in.get(node)) for node in ledger.facts.ring.left)
+        leaving = {node for node, ring in self._leaving.items() if ring == executive.joined_in.get(node)}
+        staying = set(executive.totem.members) - leaving - {executive.nodeid}
         # A loading member is absent from some services, which therefore do not know that it lacks their data.
         durable = cast("Durable | None", executive.services.get(Durable.id))
         loading = durable.catching_up - durable.nodes if durable else frozenset()
