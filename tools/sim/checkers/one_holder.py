@@ -41,6 +41,8 @@ def judge(history: History, name: str, holdings: Iterable[Holding]) -> None:
         for one, other in permutations(listed, 2):
             if not (one.exclusive or other.exclusive) or (one.since > other.since and not one.is_guarded):
                 continue  # a client that has lost its lock may not know yet, which is harmless until it acts
+            if one.is_guarded and one.who == other.who and one.since == one.until == other.since:
+                continue  # one holder has paused and continued within the same instant
             for act in one.acts:
                 if other.since <= act.at < other.until and not _is_excused(history, one, other, act.at):
                     text = (
