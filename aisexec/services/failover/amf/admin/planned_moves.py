@@ -5,10 +5,9 @@ from __future__ import annotations
 from aisexec.config.types.cluster import Group
 from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.names import EntityRef, units_of
-from aisexec.services.failover.amf.table.elections import election_problem, electors, elects_by_gtid
 from aisexec.services.failover.amf.table.forecast import plan_without
+from aisexec.services.failover.amf.table.previous_elections import too_few_electors
 from aisexec.services.failover.amf.table.records import ACTIVE
-from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.role_checks import takeover_doubt
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
@@ -33,7 +32,7 @@ def danger_of_leaving(table: Table, target: EntityRef) -> str:
     units = (cluster.units[number] for number in units_of(cluster, target))
     locked = {unit.group: unit.nodeid for unit in units if unit.nodeid in table.present}
     for group in cluster.groups:
-        if group.number in locked and (problem := _too_few_electors(table, group, locked[group.number])):
+        if group.number in locked and (problem := too_few_electors(table, group, locked[group.number])):
             return f"no replica of {group.label} would be promoted ({problem}); {_accept_outage(group)}"
         # Without a takeover check, only a mount that would make the start wait raises a doubt.
         if not any(takeover_doubt(table, cluster.units[number]) for number in group.units):
@@ -50,17 +49,6 @@ def danger_of_leaving(table: Table, target: EntityRef) -> str:
             if is_usable and (doubt := takeover_doubt(table, unit)):
                 return f"{unit.label} cannot take {group.label} over now ({doubt}); {_accept_outage(group)}"
     return ""
-
-
-def _too_few_electors(table: Table, group: Group, nodeid: int) -> str:
-    """Return why the current replicas that run beside a node's primary would not elect its successor.
-
-    Without such a replica, the outage is no surprise, and the command only warns as for any other service.
-    """
-    if not elects_by_gtid(table, group) or not table.occupies(group, nodeid):
-        return ""
-    states = (table.data_state(group, unit.nodeid) for unit in electors(table, group))
-    return election_problem(table, group) if DataState.CURRENT in states else ""
 
 
 def _accept_outage(group: Group) -> str:

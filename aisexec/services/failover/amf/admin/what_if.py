@@ -16,8 +16,8 @@ from aisexec.services.failover.amf.health.replicas import UNSCORED
 from aisexec.services.failover.amf.health.role_checks import NO_ROOM_TO_ELECT
 from aisexec.services.failover.amf.health.targets import expected_failure, reachable, takeover_problem
 from aisexec.services.failover.amf.health.view import View
-from aisexec.services.failover.amf.table.elections import election_problem, elects_by_gtid
 from aisexec.services.failover.amf.table.forecast import plan_without
+from aisexec.services.failover.amf.table.previous_elections import election_problem, elects_by_gtid
 from aisexec.services.failover.amf.table.records import ACTIVE, Plan
 from aisexec.services.failover.amf.table.role_checks import with_needed
 from aisexec.services.failover.amf.table.state import Table, has_single_active

@@ -9,7 +9,7 @@ returns, that replica will not be promoted, so the primary can continue alone.
 from __future__ import annotations
 
 from aisexec.services.base.service import Client, Context
-from aisexec.services.failover.amf.api.early_gtid import is_early_gtid
+from aisexec.services.failover.amf.api.previous_elections import is_early_gtid
 from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.limits import ATTRIBUTE_BYTES_MAX

@@ -6,7 +6,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.messages import TroubleCause
-from aisexec.services.failover.amf.table.elections import election_problem, elects_by_gtid
+from aisexec.services.failover.amf.table.previous_elections import election_problem, elects_by_gtid
 from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.records import STANDBY
 from aisexec.services.failover.amf.table.replica_record import DataState

@@ -6,20 +6,21 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from aisexec.config.types.cluster import Unit
+from aisexec.services.failover.amf.health.previous_elections import shown_gtid, why_no_election
 from aisexec.services.failover.amf.health.replicas import is_standby, promote, read_database_log
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, latest_time, list_units
 from aisexec.services.failover.amf.health.targets import remedy
 from aisexec.services.failover.amf.health.view import Verdict
-from aisexec.services.failover.amf.table.elections import elects_by_gtid, published_gtid, replicas_ahead
+from aisexec.services.failover.amf.table.previous_elections import (
+    elects_by_gtid,
+    replicas_ahead,
+)
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec_ipc.status.advice import NO_ADVICE, Advice, Condition, Fact
 from aisexec_ipc.status.health import NAMED_MAX, Health, abbreviate
 
 SCORE_WAIT: Final = 60.0
 """The seconds for which an agent may compare its replicas before the status offers a way out."""
-
-GTID_SHOWN_MAX: Final = 40
-"""The most characters of a GTID in the status. A server with many replication domains has a long list."""
 
 RISK: Final = "A forced promotion loses the writes that only other replicas have."
 
@@ -65,7 +66,7 @@ def _describe_wait(service: ServiceFacts, current: list[Unit], usable: list[Unit
     if not elects_by_gtid(table, group):
         # A stale replica could not be promoted with any score.
         helpful = [unit for unit in missing if unit in current]
-    elif cause := _why_no_election(service, usable, scored):
+    elif cause := why_no_election(table, usable, scored):
         sentences.append(cause)
         helpful, is_final = [], True
     else:
@@ -85,15 +86,6 @@ def _describe_wait(service: ServiceFacts, current: list[Unit], usable: list[Unit
     return Verdict(Health.FAILED, " ".join(sentences), advice, since=since, in_transition=not is_final)
 
 
-def _why_no_election(service: ServiceFacts, usable: Sequence[Unit], scored: Sequence[Unit]) -> str:
-    """Return why an agent that compares GTIDs would not elect a current replica even if all replicas ran."""
-    if scored:
-        return "The agent does not elect again while a replica has a score."
-    if not any(published_gtid(service.table, unit) for unit in usable):
-        return "The agent has published no GTID, as on new servers without a transaction."
-    return ""
-
-
 def _describe(service: ServiceFacts, units: Iterable[Unit], last_primary: int) -> str:
     """List some replicas with the facts by which an operator chooses among them."""
     table = service.table
@@ -108,8 +100,8 @@ def _describe(service: ServiceFacts, units: Iterable[Unit], last_primary: int) -
             facts.append("not running")
         elif table.is_barred_by_agent(unit):
             facts.append("negative score")
-        elif (gtid := published_gtid(table, unit)) and len(gtid) <= GTID_SHOWN_MAX:
-            facts.append(f"GTID {gtid}")
+        elif gtid := shown_gtid(table, unit):
+            facts.append(gtid)
         parts.append(f"{unit.label} ({', '.join(facts)})" if facts else unit.label)
     return abbreviate(parts)
 

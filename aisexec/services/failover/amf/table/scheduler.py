@@ -20,9 +20,9 @@ from aisexec.services.failover.amf.table.demotions import (
     waits_for_replica,
 )
 from aisexec.services.failover.amf.table.dependencies import is_active
-from aisexec.services.failover.amf.table.elections import correct_scores
 from aisexec.services.failover.amf.table.fitness import shortfalls
 from aisexec.services.failover.amf.table.preferences import Move, Reason, apply_decision, decide
+from aisexec.services.failover.amf.table.previous_elections import correct_scores
 from aisexec.services.failover.amf.table.records import (
     ACTIVE,
     MOVED,

@@ -1,8 +1,9 @@
-"""Corrects the scores of an agent that elects its primary by GTID, as `mariadb` does.
+"""Corrects the scores of the `mariadb` agent, which elects the primary while a member runs release 1.13.0.
 
 That agent compares the GTIDs only while no node has a score, and does not know which replicas are stale. So
-a score on any node but the primary's either blocks the service, or decides the next failover in advance. See
-docs/internals/replicas.md.
+a score on any node but the primary's either blocks the service, or decides the next failover in advance.
+
+The release after 2.0.0 can delete all modules of this name.
 """
 
 from __future__ import annotations
@@ -63,6 +64,17 @@ def election_problem(table: Table, group: Group, lost: Set[int] = frozenset()) -
     return f"the agent needs {needed} running replicas to elect, and has {count}" if count < needed else ""
 
 
+def too_few_electors(table: Table, group: Group, nodeid: int) -> str:
+    """Return why the current replicas that run beside a node's primary would not elect its successor.
+
+    Without such a replica, the outage is no surprise, and the command only warns as for any other service.
+    """
+    if not elects_by_gtid(table, group) or not table.occupies(group, nodeid):
+        return ""
+    states = (table.data_state(group, unit.nodeid) for unit in electors(table, group))
+    return election_problem(table, group) if DataState.CURRENT in states else ""
+
+
 def _runs_as_standby(table: Table, unit: Unit) -> bool:
     assignments = table.unit_assignments[unit.number].values()
     is_standby = any(has.role is STANDBY and has.done for has in assignments)
@@ -79,7 +91,7 @@ def _passed_over(table: Table, group: Group) -> list[Unit]:
     return current if scored and scored.isdisjoint(unit.number for unit in current) else []
 
 
-def by_election(table: Table, group: Group, choice: Choice) -> Choice:
+def by_agent_election(table: Table, group: Group, choice: Choice) -> Choice:
     """Offer the last primary in place of a stale choice, if all current replicas have the same GTID."""
     if choice.scores or not elects_by_gtid(table, group):
         return choice
