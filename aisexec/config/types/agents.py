@@ -20,6 +20,8 @@ class KnownAgent(NamedTuple):
     """True if the agent's parameter `node_list` must name all nodes that have a replica."""
     has_relay_log: bool = False
     """True if a replica's monitor can fail because of its primary's crash, and a restart discards writes."""
+    applies_in_post_demote: bool = False
+    """True if a replica may have unapplied writes until its post-demote action has ended."""
     elects_by_gtid: bool = False
     """True if the agent scores only the replica with the highest GTID, and only while none has a score."""
     usual_scores: tuple[str, ...] = ()
@@ -53,7 +55,10 @@ _PLAIN_STORAGE: Final = (
 )  # fmt: skip
 
 KNOWN_AGENTS: Final[Mapping[str, KnownAgent]] = {
-    "mariadb": KnownAgent(takes_node_list=True, has_relay_log=True, elects_by_gtid=True),
+    "mariadb": KnownAgent(
+        takes_node_list=True, has_relay_log=True, applies_in_post_demote=True, elects_by_gtid=True
+    ),
+    "mysql": KnownAgent(applies_in_post_demote=True),
     "pgsql": KnownAgent(takes_node_list=True, usual_scores=("1000", "100")),
     "pgsqlms": KnownAgent(usual_scores=("1001", "1000")),
     "Stateful": KnownAgent(usual_scores=("10", "5")),

@@ -355,6 +355,7 @@ class WaitReason(IntEnum):
     PRIMARY = 12
     REPLICA_RECORD = 13
     DEMOTION = 14
+    POST_DEMOTE = 15
 
 
 class Wait(NamedTuple):

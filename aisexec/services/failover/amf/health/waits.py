@@ -35,6 +35,11 @@ _SENTENCES: Final[Mapping[WaitReason, str]] = {
     WaitReason.PRIMARY: "The replica on {here} waits for a primary.",
     WaitReason.REPLICA_RECORD: "Its promotion on {here} waits until enough nodes have recorded it.",
     WaitReason.DEMOTION: "The replica on {here} keeps running until the primary is demoted.",
+    WaitReason.POST_DEMOTE: (
+        "Its promotion on {here} waits for the relay log, because the agent's post-demote has timed out"
+        " ({detail}). End what holds up the replica, such as a backup. To give up the rest of that log, run"
+        " `aisctl service promote {service} {here} --accept-data-loss`."
+    ),
 }
 
 _FOR_RESOURCE: Final = (

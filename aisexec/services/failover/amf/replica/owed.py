@@ -17,6 +17,7 @@ from aisexec.services.base.programs import Ran
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.drivers.replicas import Notification
+from aisexec.services.failover.amf.messages import Wait, WaitReason
 from aisexec.services.failover.amf.replica.notify import run_notify_action
 from aisexec.services.failover.amf.replica.owed_notifications import END_OF_PRIMARY
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
@@ -26,6 +27,13 @@ from aisexec.services.failover.amf.table.state import has_single_active
 
 PRIMARY_END_TIME: Final = 10.0
 """Seconds for a crashed primary's monitor, demotion and stop."""
+
+POST_DEMOTE_ATTEMPTS_MAX: Final = 10
+"""How often a post-demote may time out before the replica is promoted without it.
+
+The `mysql` agent needs this limit. Its repetition waits for the I/O thread that its first attempt has
+stopped, so it may never end, although the server has applied the relay log meanwhile.
+"""
 
 
 class FormerPrimaries:
@@ -39,6 +47,10 @@ class FormerPrimaries:
         """The node and the operation of each owed notification whose action has not ended yet."""
         self._recovery_at: float | None = None
         """When a replica's failure counts as its own, if its primary is still a member and the primary."""
+        self._timeouts = 0
+        """How often the owed post-demote has timed out."""
+        self._is_forced = False
+        """True if an operator has accepted data loss during that action. The record shows it only briefly."""
 
     def update(self) -> None:
         """Note the primaries that the replica may follow, and notify it of those that have ended."""
@@ -47,6 +59,11 @@ class FormerPrimaries:
         if not (unit.replica and unit.is_running_standby and unit.agent.has_notify_action(unit.replica)):
             return
         self._note_primaries()
+        if self._queued:
+            self._is_forced |= unit.env.host.table.replica_record(unit.group).forced
+        elif not any("demote" in operations for operations in self._owed.current.values()):
+            self._timeouts = 0
+            self._is_forced = False
         if self._owed.current and self._knows_all_primaries:
             self.notify()
 
@@ -55,11 +72,21 @@ class FormerPrimaries:
         """True while an owed notification's action runs or is queued."""
         return bool(self._queued)
 
+    @property
+    def wait(self) -> Wait | None:
+        """The wait of a promotion while post-demote is repeated."""
+        if not self._timeouts:
+            return None
+        detail = f"attempt {self._timeouts + 1} of {POST_DEMOTE_ATTEMPTS_MAX} is running"
+        return Wait(WaitReason.POST_DEMOTE, self._unit.config.nodeid, self._unit.group.label, detail)
+
     def notify(self) -> None:
         """Queue the notifications about each node that the table no longer shows as possibly active."""
         unit = self._unit
         if not unit.takes_notifications:
             return
+        if self._timeouts and (unit.is_winding_down or unit.mode is Mode.STOP):
+            return  # a repetition would delay the stop
         table = unit.env.host.table
         for nodeid, operations in self._owed.current.items():
             former = table.ties.units.get((unit.config.group, nodeid))
@@ -107,6 +134,8 @@ class FormerPrimaries:
     def reset(self) -> None:
         """Forget the actions, because the guard has stopped everything."""
         self._queued.clear()
+        self._timeouts = 0
+        self._is_forced = False
         self._recovery_at = None
 
     @property
@@ -156,5 +185,16 @@ class FormerPrimaries:
     def _on_result(self, nodeid: int, operation: str, result: Ran) -> None:
         """Count a failed action as done too, because it must not hold up a failover."""
         self._queued.discard((nodeid, operation))
-        self._owed.discard(nodeid, operation)
+        if operation == "demote" and result.timed_out and self._may_repeat_post_demote:
+            self._timeouts += 1
+        else:
+            self._owed.discard(nodeid, operation)
         self._on_change()
+
+    @property
+    def _may_repeat_post_demote(self) -> bool:
+        """True if an action that has timed out stays owed, because the relay log has acknowledged writes."""
+        replica = self._unit.replica
+        if replica is None or not replica.known_agent.applies_in_post_demote:
+            return False
+        return not self._is_forced and self._timeouts + 1 < POST_DEMOTE_ATTEMPTS_MAX

@@ -51,6 +51,7 @@ class ReplicaTasks:
         self._former_primaries.notify()
         if self._former_primaries.is_notifying:
             # This can take minutes, in which the plan may change. An exit waits for a sleeping unit.
+            unit.set_wait(self._former_primaries.wait)
             yield from self._env.waiter.sleep(following.POLL_INTERVAL)
         elif going_back.must_announce(unit):
             # This is a task of its own, after which a switchover can still be given up.
