@@ -39,8 +39,11 @@ class Request(NamedTuple):
         return pack(layout, *head, len(name), len(value), pack_name(self.node.encode())) + name + value
 
 
-Script = Generator[Request, str | None, None]
-"""Yields commands. Each returns its output, or None if it has failed or the attribute does not exist."""
+Script = Generator[Request | float, str | None, None]
+"""Yields commands, and the seconds of each `sleep`.
+
+A command returns its output, or None if it has failed or the attribute does not exist.
+"""
 
 
 class _Command(Program):
@@ -69,6 +72,9 @@ class AttributeCommands:
                 request = script.send(output)
             except StopIteration:
                 then()
+                return
+            if not isinstance(request, Request):
+                process.after(request, lambda: resume(None))
             else:
                 self._send(request, lambda result: process.after(0.0, lambda: resume(result)))
 

@@ -14,7 +14,7 @@ promotion since. No replica elects while any node has a score. A start, a demoti
 node's own score. Only a promotion deletes the GTIDs. An empty GTID is never published.
 
 The parameter `writer=1` lets the primary commit a row in each monitor. With `empty=1`, the servers begin
-without a transaction. A test can also use a node's `Database`, here in the world of the golden scripts:
+without a transaction. A test can also use a node's server, here in the world of the golden scripts:
 
     play(world, "service db: agent = ocf:heartbeat:mariadb; standby = all", "nodes 2", "ready")
     database = world.node("node1").electing.database()
@@ -24,25 +24,22 @@ without a transaction. A test can also use a node's `Database`, here in the worl
 In a plan with edits, the steps `data4` (with a writer), `data5` and `data6` (empty) use this agent, as in
 `0 conf.add db data4`. In any other plan with an operator, `init database=1` adds such a service.
 
-A replica receives each row at once if it runs, follows the primary and can reach it. The rows outlast a loss
-of power. The faults of all simulated agents apply to this one too.
+The server is in `mariadb_server.py`. The faults of all simulated agents apply to this one too.
 """
 
 from __future__ import annotations
 
 from collections.abc import Generator, Mapping, Sequence
-from typing import Final, NamedTuple, Protocol
+from typing import Final
 
 from aisexec.config.types.cluster import META, NODE_LIST
 from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX
 from aisexec_ipc.layouts.amf import AttributeOperation
-from aisexec_tools.sim.cluster import attribute_commands
 from aisexec_tools.sim.cluster.agents import (
     ACTED,
-    COMMITTED,
     ELECTING,
+    FAILED,
     FIXED,
-    HAS_ROWS,
     PROMOTED,
     RUNS,
     is_agent_action,
@@ -51,6 +48,8 @@ from aisexec_tools.sim.cluster.agents import (
     variables_of,
 )
 from aisexec_tools.sim.cluster.attribute_commands import AttributeCommands, Request, Script
+from aisexec_tools.sim.cluster.database import TICK, Node
+from aisexec_tools.sim.cluster.mariadb_server import CANNOT_CONNECT, MariaDb
 from aisexec_tools.sim.cluster.software import STRAY_PREFIX
 from aisexec_tools.sim.guard.processes import Process, Program
 
@@ -60,83 +59,14 @@ WRITER, EMPTY = "OCF_RESKEY_writer", "OCF_RESKEY_empty"
 
 ELECTED: Final = "100"
 
+RELAY_LOG_POLL: Final = 1.0
+"""The seconds for which the agent sleeps while the relay log has not been read."""
+
 READ, WRITE, REMOVE = AttributeOperation.READ, AttributeOperation.WRITE, AttributeOperation.REMOVE
-
-
-class Node(attribute_commands.Node, Protocol):
-    @property
-    def peers(self) -> Mapping[int, Node]: ...
-    @property
-    def electing(self) -> ElectingAgent: ...
-
-
-class Row(NamedTuple):
-    """A transaction, with the node that has committed it."""
-
-    nodeid: int
-    at: float
-
-
-FIRST_ROW: Final = Row(1, 0.0)
-"""The transaction that has set up all servers, unless they are empty."""
 
 
 def is_electing(argv: Sequence[str]) -> bool:
     return is_agent_action(argv) and argv[-2].endswith(f"/{ELECTING}")
-
-
-class Database:
-    """One node's server."""
-
-    def __init__(self, node: Node, port: str, *, is_empty: bool) -> None:
-        self._node, self._port = node, port
-        self.rows: list[Row] = [] if is_empty else [FIRST_ROW]
-        self.component = ""
-        """The component that has started the server last."""
-        self.source = ""
-        """The name of the node from which the server replicates."""
-        self.is_writable = False
-
-    @property
-    def gtid(self) -> str:
-        return f"0-{self.rows[-1].nodeid}-{len(self.rows)}" if self.rows else ""
-
-    @property
-    def runs(self) -> bool:
-        return self.component in self._node.guard.kernel.workloads
-
-    @property
-    def is_primary(self) -> bool:
-        return self.runs and self.is_writable
-
-    def write(self) -> None:
-        """Commit a row on the primary."""
-        assert self.is_primary
-        node = self._node
-        self.rows.append(row := Row(node.nodeid, node.now))
-        replicas = [server for server in self._servers().values() if server is not self]
-        for replica in replicas:
-            replica.catch_up()
-        is_copied = any(replica.rows[-1:] == [row] for replica in replicas)
-        has_quorum = node.serving and node.executive.quorate
-        node.guard.components.record(COMMITTED, self.component, row, is_copied, has_quorum)
-
-    def promote(self) -> None:
-        self.source, self.is_writable = "", True
-        self._node.guard.components.record(HAS_ROWS, self.component, frozenset(self.rows))
-
-    def catch_up(self) -> None:
-        """Copy the rows of the server that this one follows. Rows that only this one had are lost."""
-        source = self._servers().get(self.source)
-        if self.runs and source is not None and source.is_primary and not self._is_cut_off(source):
-            self.rows = list(source.rows)
-
-    def _servers(self) -> dict[str, Database]:
-        found = {f"node{nodeid}": node.electing.databases for nodeid, node in self._node.peers.items()}
-        return {name: servers[self._port] for name, servers in found.items() if self._port in servers}
-
-    def _is_cut_off(self, other: Database) -> bool:
-        return self._node.world.is_cut(self._node.nodeid, other._node.nodeid)
 
 
 class ElectingAgent:
@@ -145,13 +75,14 @@ class ElectingAgent:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._commands = AttributeCommands(node)
-        self.databases: dict[str, Database] = {}
-        """The servers by their parameter `port`."""
         kernel = node.guard.kernel
         self._find_other, kernel.find_program = kernel.find_program, self._find_program
 
-    def database(self, port: str = "") -> Database:
-        return self.databases[port]
+    def database(self, port: str = "") -> MariaDb:
+        """Return the server with this parameter `port`."""
+        server = self._node.databases[ELECTING, port]
+        assert isinstance(server, MariaDb)
+        return server
 
     def _find_program(self, process: Process) -> Program | None:
         usual = self._find_other(process)
@@ -160,7 +91,10 @@ class ElectingAgent:
         return (lambda process: self._stop(process, usual)) if process.argv[-1] == "stop" else self._act
 
     def _stop(self, process: Process, usual: Program) -> None:
-        self._commands.run(process, _Action(variables_of(process)).delete_score(), lambda: usual(process))
+        env = variables_of(process)
+        if (ELECTING, port := env.get(FIXED, "")) in self._node.databases and self.database(port).runs:
+            self.database(port).shut_down()
+        self._commands.run(process, _Action(env).delete_score(), lambda: usual(process))
 
     def _act(self, process: Process) -> None:
         guard, env, action = self._node.guard, variables_of(process), process.argv[-1]
@@ -171,9 +105,11 @@ class ElectingAgent:
             process.exit(status, output)
             return
         port = env.get(FIXED, "")
-        database = self.databases.setdefault(port, Database(self._node, port, is_empty=env.get(EMPTY) == "1"))
-        script = _Action(env).perform(action, component, database)
-        self._commands.run(process, script, lambda: process.exit(status, output))
+        if (ELECTING, port) not in self._node.databases:
+            self._node.databases[ELECTING, port] = MariaDb(self._node, port, is_empty=env.get(EMPTY) == "1")
+        call = _Action(env)
+        script = call.perform(action, component, self.database(port))
+        self._commands.run(process, script, lambda: process.exit(*call.failure or (status, output)))
 
 
 class _Action:
@@ -186,14 +122,18 @@ class _Action:
         resource = env["OCF_RESOURCE_INSTANCE"]
         self._score, self._gtid = SCORE_PREFIX + resource, f"{resource}-gtid"
         self._waiting = f"{resource}-waiting-for-first-master"
+        self.failure: tuple[int, str] | None = None
 
-    def perform(self, action: str, component: str, database: Database) -> Script:
+    def perform(self, action: str, component: str, database: MariaDb) -> Script:
         env = self._env
         match notification_of(env) if action == "notify" else action:
             case "start":
-                database.component, database.is_writable = component, False
+                if not database.start(component):
+                    return
+                database.set_semi_sync(is_enabled=True)
                 primaries = [node for node in listed_nodes(env, "master") if node != self._here]
-                database.source = primaries[0] if primaries else ""
+                if primaries:
+                    database.follow(primaries[0])
                 yield from self.delete_score()
                 if not primaries:
                     yield Request(WRITE, "", self._waiting, "true")
@@ -211,39 +151,60 @@ class _Action:
             case "pre-promote":
                 yield Request(REMOVE, "", self._waiting)
             case "post-promote" if listed_nodes(env, "promote") != [self._here]:
-                database.source = listed_nodes(env, "promote")[0]
-                database.catch_up()
+                yield from self._end_replication(database)
+                database.follow(listed_nodes(env, "promote")[0])
             case "pre-demote" if listed_nodes(env, "demote") == [self._here]:
+                # Setting `read_only` waits for the commits that are under way.
+                while database.runs and database.has_pending_commit:
+                    yield TICK
                 database.is_writable = False
             case "post-demote" if listed_nodes(env, "demote") != [self._here]:
-                database.source = ""
+                yield from self._end_replication(database)
+
+    def _end_replication(self, database: MariaDb) -> Script:
+        """Wait only until the SQL thread has read the relay log. A stopped SQL thread leaves all as it is."""
+        if not database.is_replica:
+            return
+        database.catch_up()
+        database.stop_io_thread()
+        while database.runs and database.sql_runs and database.relay_log and not database.is_parallel:
+            yield RELAY_LOG_POLL
+        # STOP SLAVE waits for the transaction that a worker has begun.
+        while database.runs and database.sql_runs and database.relay_log and not database.apply_rate:
+            yield TICK / 2
+        database.follow("")
 
     def delete_score(self) -> Script:
         yield Request(REMOVE, "", self._score)
 
-    def _monitor(self, database: Database) -> Script:
+    def _monitor(self, database: MariaDb) -> Script:
         database.catch_up()
-        if database.is_primary and self._env.get(WRITER) == "1":
+        if database.is_replica and database.io_error not in (0, CANNOT_CONNECT):
+            self.failure = FAILED, f"ocf-exit-reason:MariaDB slave io has failed ({database.io_error})"
+            return
+        if database.is_primary and self._env.get(WRITER) == "1" and not database.has_pending_commit:
             database.write()
         if not database.is_writable and not (yield from self._has_any_score()):
             yield from self._elect(database)
 
-    def _has_any_score(self) -> Generator[Request, str | None, bool]:
+    def _has_any_score(self) -> Generator[Request | float, str | None, bool]:
         for node in self._nodes:
             if (yield Request(READ, node, self._score)) is not None:
                 return True
         return False
 
-    def _elect(self, database: Database) -> Script:
+    def _elect(self, database: MariaDb) -> Script:
         needed = int(self._env[f"{META}clone_max"])
         if (yield Request(READ, "", self._waiting)) != "true":
             needed -= 1
         if database.gtid:
             yield Request(WRITE, "", self._gtid, database.gtid)
-        positions = {}
+        positions, count = {}, 0
         for node in self._nodes:
             if gtid := (yield Request(READ, node, self._gtid)):
-                positions[node] = int(gtid.split("-")[2])
-        if len(positions) >= needed:
+                count += 1
+                if (number := gtid.split("-")[2]).isdigit():  # it is not with several domains
+                    positions[node] = int(number)
+        if count >= needed:
             # Without a candidate, the real agent's command names no node, which stands for its own.
             yield Request(WRITE, max(positions, key=positions.__getitem__, default=""), self._score, ELECTED)

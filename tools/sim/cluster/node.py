@@ -40,6 +40,7 @@ from aisexec_tools.sim.cluster._process import Process
 from aisexec_tools.sim.cluster._virtual import Virtual, VirtualTransport
 from aisexec_tools.sim.cluster.clients import Clients
 from aisexec_tools.sim.cluster.config_files import ConfigFiles
+from aisexec_tools.sim.cluster.database import Database
 from aisexec_tools.sim.cluster.disk import Disk
 from aisexec_tools.sim.cluster.electing_agent import ElectingAgent
 from aisexec_tools.sim.cluster.history import (
@@ -52,6 +53,7 @@ from aisexec_tools.sim.cluster.history import (
 )
 from aisexec_tools.sim.cluster.machine import SimulatedMachine
 from aisexec_tools.sim.cluster.programs import SimulatedPrograms
+from aisexec_tools.sim.cluster.redis_agent import RedisAgent
 from aisexec_tools.sim.cluster.releases import (
     CorosyncExecutive,
     PreviousExecutive,
@@ -148,7 +150,10 @@ class Node:
         self._clock = self._offset, self._rate = clock
         self.machine = SimulatedMachine(nodeid, self._offset)
         self.machine.programs = self.guard = SimulatedPrograms(self)
+        self.databases: dict[tuple[str, str], Database] = {}
+        """The servers of MariaDB and Redis, by their agent's name and its parameter `port`."""
         self.electing = ElectingAgent(self)
+        self.redis = RedisAgent(self)
         self.disk = self._new_disk()
         self._watchdog = SimulatedWatchdog(lambda *timer: world.later(*timer), self._reset)
         self.has_watchdog = True

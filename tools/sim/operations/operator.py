@@ -68,8 +68,8 @@ def advice_in(health: ClusterHealth) -> Iterator[Advice]:
 
 
 def _last_commit(node: ConfiguredNode) -> float:
-    """Return the time of the newest row that a node's electing agent has."""
-    return max((row.at for server in node.electing.databases.values() for row in server.rows), default=0.0)
+    """Return the time of the newest row that a node's databases have."""
+    return max((row.at for server in node.databases.values() for row in server.rows), default=0.0)
 
 
 class Operator:
