@@ -52,6 +52,7 @@ from aisexec.services.failover.amf.messages import (
     MismatchIdle,
     MountSource,
     MountSources,
+    MoveOverdue,
     NamedReport,
     NodeDisk,
     NodeDisks,
@@ -61,6 +62,8 @@ from aisexec.services.failover.amf.messages import (
     NodeStopping,
     NotifyAgents,
     OldGuardMounts,
+    PositionQueried,
+    QueryPositions,
     ReleaseNode,
     ReleaseUnit,
     ReloadApplied,
@@ -76,6 +79,7 @@ from aisexec.services.failover.amf.messages import (
     StepPending,
     StrayReport,
     TableChecksum,
+    TargetLevel,
     UnitFailed,
     UnitPresence,
     Wait,
@@ -113,6 +117,10 @@ class Kind(IntEnum):
     NODE_DISKS = 82
     CHECKSUM = 90
     RELOAD_POSITION = 91
+    QUERY_POSITIONS = 100
+    POSITION_QUERIED = 101
+    TARGET_LEVEL = 102
+    MOVE_OVERDUE = 103
     # Earlier releases have used 24 and 40.
 
 
@@ -209,6 +217,10 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], Slots]]] = {
         Function.ERROR, 0, m.recovery, m.unit, m.component, pack_text(m.reason)
     ),
     ErrorCleared: lambda m: Slots(Function.ERROR, unit=m.unit, instance=m.component),
+    QueryPositions: lambda m: Slots(Function.CONTINUE, m.group, Kind.QUERY_POSITIONS),
+    PositionQueried: lambda m: Slots(Function.CONTINUE, detail=Kind.POSITION_QUERIED, unit=m.unit),
+    TargetLevel: lambda m: Slots(Function.CONTINUE, detail=Kind.TARGET_LEVEL, unit=m.unit),
+    MoveOverdue: lambda m: Slots(Function.CONTINUE, m.serial, Kind.MOVE_OVERDUE, m.unit),
     FailbackDue: lambda m: Slots(Function.CONTINUE, detail=Kind.FAILBACK_DUE, unit=m.unit),
     FailuresCounted: lambda m: Slots(
         Function.CONTINUE, m.failures, Kind.FAILURES, m.unit, payload=pack_text(m.start_failure)
@@ -503,6 +515,10 @@ _KIND_DECODERS: Final[Mapping[int, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Kind.LEASE_CONFIRMED: lambda op, _: LeaseConfirmed(op.number, op.unit, op.instance),
     Kind.MISMATCH_IDLE: lambda op, _: MismatchIdle(op.number),
     Kind.RELOAD_APPLIED: lambda op, _: ReloadApplied(),
+    Kind.QUERY_POSITIONS: lambda op, _: QueryPositions(op.number),
+    Kind.POSITION_QUERIED: lambda op, _: PositionQueried(op.unit),
+    Kind.TARGET_LEVEL: lambda op, _: TargetLevel(op.unit),
+    Kind.MOVE_OVERDUE: lambda op, _: MoveOverdue(op.unit, op.number),
     Kind.FAILBACK_DUE: lambda op, _: FailbackDue(op.unit),
     Kind.FITNESS: _decode_fitness,
     Kind.DRAINED_FITNESS: _decode_drained_fitness,

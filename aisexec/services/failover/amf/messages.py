@@ -446,6 +446,31 @@ class FailbackDue(NamedTuple):
     unit: int
 
 
+class QueryPositions(NamedTuple):
+    """Asks the members to query their replicas of a group now, because a planned move waits for them."""
+
+    group: int
+
+
+class PositionQueried(NamedTuple):
+    """The query that `QueryPositions` has asked for has ended, and its result has been reported."""
+
+    unit: int
+
+
+class TargetLevel(NamedTuple):
+    """The target of a held move is nearly level with the sender's primary."""
+
+    unit: int
+
+
+class MoveOverdue(NamedTuple):
+    """The sender's primary was demoted `MOVE_FINISH_MAX` ago, and has had this assignment since."""
+
+    unit: int
+    serial: int
+
+
 class TroubleCause(Enum):
     """The kinds of trouble that a decision depends on."""
 
@@ -699,6 +724,7 @@ AmfMessage = (
     | TableChecksum | LeftoverReport | WaitReport | MountSources | NodeDisks
     | ReplicaReport | StrayReport | ReloadPosition
     | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | DiskClaims | OldGuardMounts
+    | QueryPositions | PositionQueried | TargetLevel | MoveOverdue
     | ShutdownAnnounced | ServicesStopped
 )  # fmt: skip
 
