@@ -26,7 +26,8 @@ from aisexec_tools.amf.admin_commands import (
     places_of,
     wait_for,
 )
-from aisexec_tools.amf.deadline import Deadline
+from aisexec_tools.amf.catch_up import lifted_lock, order
+from aisexec_tools.amf.deadline import Deadline, DefaultTimeout
 from aisexec_tools.common.health import NodeHealth, read_health
 from libais import amf_admin
 from libais.amf_admin import Admin, Entity, HaState, Operation, RefusedError, Row
@@ -168,7 +169,7 @@ class Request:
         """Send an operation and, without --no-wait, wait until it has completed."""
         before = self._amf.entities()
         try:
-            is_change = self._amf.order(operation, entity, node)
+            is_change = order(self._amf, operation, entity, node, self._timeout)
         except AccessError:
             raise
         except (RefusedError, NotExistError) as error:
@@ -181,12 +182,20 @@ class Request:
                 output.INTERRUPTED,
             ) from None
         self.changed |= is_change
+        if operation in AWAITED_IF_REPEATED and isinstance(self._timeout, DefaultTimeout):
+            self._until = Deadline(self._amf, self._timeout)  # the wait for a replica does not count
+
+        def is_over(rows: Sequence[Row]) -> bool:
+            if cause := lifted_lock(self._amf, operation, before, rows, entity):
+                raise CommandError(f"{self._subject}: {cause}", details={"changed": True})
+            return is_done(operation, before, rows, entity, node)
+
         self._is_move = operation is Operation.SI_SWAP
         if self._is_move:
             watch = MoveWatch(self._amf, before, entity, node)
-            self.wait(lambda rows: watch.has_arrived(rows) and is_done(operation, before, rows, entity, node))
+            self.wait(lambda rows: watch.has_arrived(rows) and is_over(rows))
         elif is_change or operation in AWAITED_IF_REPEATED:
-            self.wait(is_complete or (lambda rows: is_done(operation, before, rows, entity, node)))
+            self.wait(is_complete or is_over)
 
     def confirm_locked(self, row: Row) -> None:
         """Repeat an entity's lock. A daemon without quorum refuses that, because its status may be stale."""

@@ -7,6 +7,7 @@ from typing import Final
 
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.amf.admin_commands import named, places_of
+from aisexec_tools.amf.catch_up import abandoned_move
 from aisexec_tools.amf.status import ABSENT_NOTE
 from libais.amf_admin import Entity, Handle, HaState, Presence, Row
 from libais.errors import TryAgainError
@@ -69,6 +70,8 @@ class MoveWatch:
         causes = (f" On {row.of}, it has {row.note}." for row in events if row.note.startswith("failed: "))
         nodes = ", ".join(row.label for row in rows if row.entity is Entity.NODE and row.nodeid in back_on)
         outcome = "the move has failed" + (nodes and f", and the service went back to {nodes}")
+        if cause := abandoned_move(self._amf, self._before, service):
+            outcome += f", because {cause}"
         return f"{service.label}: {outcome}.{next(causes, '')}\n{self._amf.why(service.name)}"
 
 

@@ -10,6 +10,7 @@ from aisexec_ipc.status.rolling import Follower, RestartPlan, UnitProgress
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.amf.admin_commands import POLL_INTERVAL
+from aisexec_tools.amf.catch_up import order
 from aisexec_tools.amf.deadline import Deadline
 from libais.amf_admin import Handle, Operation, RefusedError
 from libais.errors import AccessError, TryAgainError
@@ -303,7 +304,7 @@ class RollingRestart:
 
     def _order(self, operation: Operation, entity: str, node: str = "") -> None:
         try:
-            self._changed |= self._amf.order(operation, entity, node)
+            self._changed |= order(self._amf, operation, entity, node, self._timeout)
         except AccessError:
             raise
         except RefusedError as error:

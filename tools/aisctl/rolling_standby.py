@@ -9,6 +9,7 @@ from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.moves import MoveWatch
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.amf.admin_commands import wait_for
+from aisexec_tools.amf.catch_up import order
 from aisexec_tools.amf.deadline import Deadline
 from libais.amf_admin import Handle, HaState, Operation, RefusedError, Row
 from libais.errors import AccessError, TryAgainError
@@ -37,7 +38,7 @@ def _move_batch(amf: Handle, host: Row, batch: Sequence[Sequence[Move]], timeout
     left = sum(row.role == HaState.ACTIVE and row.nodeid == host.nodeid for row in before)
     names = ", ".join(f"{move.label} to {move.target}" for moves in batch for move in moves)
     output.note(f"Moving {names} ({left} still on {host.label})")
-    accepted = [move for moves in batch for move in _request(amf, moves)]
+    accepted = [move for moves in batch for move in _request(amf, moves, timeout)]
     watches = {move.label: MoveWatch(amf, before, move.name, move.target) for move in accepted}
     awaited: list[str] = []
 
@@ -51,12 +52,12 @@ def _move_batch(amf: Handle, host: Row, batch: Sequence[Sequence[Move]], timeout
         )
 
 
-def _request(amf: Handle, moves: Sequence[Move]) -> Sequence[Move]:
+def _request(amf: Handle, moves: Sequence[Move], timeout: float) -> Sequence[Move]:
     """Request the moves of connected services, up to the first refusal. Return those to wait for."""
     accepted: list[Move] = []
     for move in (move for move in moves if not move.follows):
         try:
-            amf.order(Operation.SI_SWAP, move.name, move.target)
+            order(amf, Operation.SI_SWAP, move.name, move.target, timeout)
         except AccessError:
             raise
         except (RefusedError, TryAgainError) as error:

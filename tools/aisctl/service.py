@@ -316,8 +316,9 @@ def move(service: str, node: str | None, no_wait: bool, timeout: float) -> int:
 
     This leaves no constraint behind: if that node fails, the service fails over as usual. Until then the move
     overrules failback and prefer_apart. It is refused if a service that must run with this one cannot follow.
+    For MariaDB and Redis it first waits until the replica is nearly level, and is refused unless that gains.
 
-    Ctrl-C ends only the wait: the cluster continues with the move.
+    Once the move has begun, Ctrl-C ends only the wait: the cluster continues with the move.
     """
     with connect() as amf, naming_unmounts(amf, no_wait), naming_kills(amf, no_wait):
         rows = amf.entities()

@@ -123,6 +123,9 @@ def is_done(operation: Operation, before: Sequence[Row], now: Sequence[Row], ent
         wanted_node = {row.nodeid for row in named(now, node)} if node else set()
         if not nodes or (nodes != wanted_node if node else nodes == _active(places_of(before, own))):
             return False
+    is_lock = operation in (Operation.LOCK, Operation.SHUTDOWN)
+    if is_lock and own and own[0].entity in (Entity.NODE, Entity.UNIT) and _may_go_back(now, places):
+        return False
     if operation is Operation.RESTART and not _has_restarted(places_of(before, own), places):
         return False
     if operation is Operation.REPAIRED:
@@ -160,6 +163,12 @@ def places_of(rows: Sequence[Row], own: Sequence[Row]) -> list[Row]:
 def _active(places: Sequence[Row]) -> set[int]:
     """Return the ids of the nodes with a confirmed active assignment."""
     return {row.nodeid for row in places if row.role == HaState.ACTIVE and row.confirmed}
+
+
+def _may_go_back(rows: Sequence[Row], places: Sequence[Row]) -> bool:
+    """Return True if a demoted primary keeps its assignment, because its successor is not ready yet."""
+    served = {row.name for row in rows if row.role == HaState.ACTIVE and row.confirmed}
+    return any(row.role == HaState.QUIESCED and row.name not in served for row in places)
 
 
 def _has_restarted(before: Sequence[Row], now: Sequence[Row]) -> bool:

@@ -29,6 +29,7 @@ from aisexec_tools.amf.admin_commands import (
     places_of,
     wait_for,
 )
+from aisexec_tools.amf.catch_up import lifted_lock, order
 from aisexec_tools.amf.deadline import Deadline
 from aisexec_tools.amf.history import HISTORY_HEAD, history_table, read_history
 from aisexec_tools.amf.kills import Kills
@@ -38,7 +39,7 @@ from aisexec_tools.common.running import advice
 from aisexec_tools.common.tables import plain, print_table
 from libais import amf_admin
 from libais.amf_admin import Entity, Operation, RefusedError, Row
-from libais.errors import AccessError, CsException, InvalidParamError, NotExistError, TryAgainError
+from libais.errors import AccessError, CsError, CsException, InvalidParamError, NotExistError, TryAgainError
 
 OK, FAILED, USAGE, UNAVAILABLE, TEMPORARY, FORBIDDEN = 0, 1, 64, 69, 75, 77
 """Exit statuses. The last four come from sysexits.h."""
@@ -304,7 +305,7 @@ def run_admin_command(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
         operation = Operation.MAINTENANCE_OFF
     before = amf.entities()
     kills = None if parsed.no_wait else Kills(amf)
-    if not amf.order(operation, entity, node) and (
+    if not order(amf, operation, entity, node, parsed.timeout) and (
         operation not in AWAITED_IF_REPEATED or is_done(operation, before, amf.entities(), entity, node)
     ):
         print(f"{entity}: already in the requested state, nothing to do")
@@ -312,7 +313,13 @@ def run_admin_command(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
     if kills is None or (operation is Operation.GONE and also_awaited(amf, entity)):
         return OK
     until = Deadline(amf, parsed.timeout)
-    is_complete = wait_for(amf, lambda rows: is_done(operation, before, rows, entity, node), until)
+
+    def is_over(rows: Sequence[Row]) -> bool:
+        if cause := lifted_lock(amf, operation, before, rows, entity):
+            raise RefusedError(cause, code=CsError.BAD_OPERATION)
+        return is_done(operation, before, rows, entity, node)
+
+    is_complete = wait_for(amf, is_over, until)
     for warning in kills.warnings():
         print(f"Warning: {plain(warning)}", file=sys.stderr)
     if is_complete:

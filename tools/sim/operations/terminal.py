@@ -19,7 +19,7 @@ from unittest.mock import patch
 
 from aisexec_ipc.connection import IpcError
 from aisexec_ipc.layout import Buffer
-from aisexec_ipc.waiting import ThreadWaiter
+from aisexec_ipc.waiting import ThreadWaiter, Waiter
 from aisexec_tools.aisctl import main as aisctl
 from aisexec_tools.corosync import quorumtool
 from aisexec_tools.sim.cluster.machine import EPOCH
@@ -38,6 +38,9 @@ ALLOWED: Final = (
 
 CALL_TIMEOUT: Final = 120.0
 """Seconds after which the operator interrupts a command whose request gets no response."""
+
+WAITER_INTERVAL: Final = 0.25
+"""Seconds between the calls of a command's own waiter, as in the real connection."""
 
 FIRST_PID: Final = 500_000
 
@@ -65,6 +68,9 @@ class _Process(Program):
     def answer(self, message: bytes) -> None:
         self.awaited, self.response = None, bytes(message)
 
+    def read(self, timeout_ms: int = 0) -> bytes | None:
+        return self.response
+
     def ended(self, how: str) -> None:
         self.has_ended = True
 
@@ -77,9 +83,10 @@ class _Connection:
     service = ""
     """No name, so that `close` does not wait: the simulated daemon releases everything at once."""
 
-    def __init__(self, site: Site, node: ConfiguredNode, process: _Process) -> None:
+    def __init__(self, site: Site, node: ConfiguredNode, process: _Process, waiter: Waiter | None) -> None:
         self._site, self._node, self._process = site, node, process
-        self.waiter = ThreadWaiter()
+        self.waiter = waiter or ThreadWaiter()
+        self._interval = WAITER_INTERVAL if waiter else CALL_TIMEOUT
         self.closed = self.closed_here = False
 
     def call(self, parts: Sequence[Buffer] | Buffer, **_: object) -> bytes:
@@ -88,8 +95,11 @@ class _Connection:
         process.response = None
         whole = parts if isinstance(parts, list | tuple) else [parts]
         process.want(Pending("call", b"".join(cast("Sequence[Buffer]", whole))))
-        if not self._site.wait(CALL_TIMEOUT, lambda: process.response is not None or process.has_ended):
-            raise Hung
+        until = self._site.now + CALL_TIMEOUT
+        while not self._site.wait(self._interval, lambda: process.response is not None or process.has_ended):
+            if self._site.now + WAITER_INTERVAL > until:
+                raise Hung
+            self.waiter.response(process, 0)
         response = cast("bytes | None", process.response)
         if response is None:
             raise IpcError(errno.ENOTCONN, "the daemon has closed the connection")
@@ -170,8 +180,8 @@ class Terminal:
 
     @contextmanager
     def _on(self, node: ConfiguredNode, given: Mapping[str, str]) -> Iterator[None]:
-        def connect(service: str, **_: object) -> _Connection:
-            return self._connect(node, service)
+        def connect(service: str, *, waiter: Waiter | None = None, **_: object) -> _Connection:
+            return self._connect(node, service, waiter)
 
         def refuse(service: str, **_: object) -> NoReturn:
             raise IpcError(errno.ECONNREFUSED, "only the command's own thread reaches the simulated daemon")
@@ -208,7 +218,7 @@ class Terminal:
             with self.clock():
                 yield
 
-    def _connect(self, node: ConfiguredNode, service: str) -> _Connection:
+    def _connect(self, node: ConfiguredNode, service: str, waiter: Waiter | None) -> _Connection:
         pid, site = next(self._pids), self._site
         if not site.wait(CALL_TIMEOUT, lambda: not (node.up and node.paused)):
             raise Hung
@@ -225,4 +235,4 @@ class Terminal:
         process = node.clients.program(pid)
         if not isinstance(process, _Process):
             raise IpcError(errno.EAGAIN, "the daemon does not admit clients now")
-        return _Connection(site, node, process)
+        return _Connection(site, node, process, waiter)

@@ -101,7 +101,10 @@ FOLLOW_TIME: Final = 10.0
 """Seconds after which a replica that has not been told of a promotion reports a trouble."""
 
 MOVE_WAIT_MAX: Final = 8.0
-"""The most seconds for which a planned move waits for replicas to take their roles, or to be told."""
+"""The most seconds that a planned move waits for replicas to take their roles, to be told, or to gain."""
+
+MOVE_FINISH_MAX: Final = 15.0
+"""Seconds after a demotion in which a move's target has to apply the last writes, or the move goes back."""
 
 ROLE_CHECK_INTERVAL: Final = 2.0
 """Seconds between two tests of a replica's role while its service is in maintenance."""

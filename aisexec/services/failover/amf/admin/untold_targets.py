@@ -41,13 +41,13 @@ def unready_target(table: Table, command: AdminCommand) -> str:
         if all(is_untold(table, unit) for unit in targets):
             advice = repair_replica(table, targets[0])
             if command.operation is not Operation.SI_SWAP:
-                advice |= _accept_outage(table, targets[0])
+                advice |= accept_outage(table, targets[0])
             return f"on {targets[0].label}, {UNTOLD}; {advice.clause}"
     for primary in _locked_only_copies(table, command):
         coming = [unit for unit in _successors(table, primary) if _runs_or_starts(table, unit)]
         if coming and (_is_in_transition(table, primary) or _are_joining(table, coming)):
             label = table.cluster.groups[primary.group].label
-            outage = _accept_outage(table, primary).clause
+            outage = accept_outage(table, primary).clause
             return (
                 f"{primary.label} has the only current copy of {label}, and the replica on {coming[0].label}"
                 f" is not ready yet; repeat the command when it is, or {outage}"
@@ -55,7 +55,8 @@ def unready_target(table: Table, command: AdminCommand) -> str:
     return ""
 
 
-def _accept_outage(table: Table, unit: Unit) -> Advice:
+def accept_outage(table: Table, unit: Unit) -> Advice:
+    """Return the way to take a primary out although no replica can succeed it."""
     label = table.cluster.groups[unit.group].label
     return Advice.of(aisctl("service", "stop", label, purpose="to accept an outage"))
 
@@ -67,7 +68,7 @@ def _targets(table: Table, command: AdminCommand) -> Iterator[list[Unit]]:
         source, destination = units_to_swap(table, command)
         if source is not None and destination is not None:
             yield [cluster.units[destination]]
-    for primary in _locked_primaries(table, command):
+    for primary in locked_primaries(table, command):
         if usable := _successors(table, primary):
             yield usable
 
@@ -83,7 +84,7 @@ def _runs_or_starts(table: Table, unit: Unit) -> bool:
     return any(has.role is not NONE for has in table.unit_assignments[unit.number].values())
 
 
-def _locked_primaries(table: Table, command: AdminCommand) -> Iterator[Unit]:
+def locked_primaries(table: Table, command: AdminCommand) -> Iterator[Unit]:
     """Yield the units that may be primaries, and that a command would lock alone or with their node."""
     is_lock = command.operation in (Operation.LOCK, Operation.SHUTDOWN)
     if not is_lock or command.target.entity not in (Entity.NODE, Entity.UNIT):
@@ -95,8 +96,8 @@ def _locked_primaries(table: Table, command: AdminCommand) -> Iterator[Unit]:
 
 
 def _locked_only_copies(table: Table, command: AdminCommand) -> Iterator[Unit]:
-    """Yield those of `_locked_primaries` that are on a member, and beside which no replica is current."""
-    for primary in _locked_primaries(table, command):
+    """Yield those of `locked_primaries` that are on a member, and beside which no replica is current."""
+    for primary in locked_primaries(table, command):
         record = table.replica_record(table.cluster.groups[primary.group])
         if primary.nodeid in table.present and record.current == {primary.nodeid}:
             yield primary

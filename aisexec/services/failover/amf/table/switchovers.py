@@ -26,6 +26,11 @@ def is_in_switchover(table: Table, group: Group) -> bool:
     return bool(_roles(table, group))
 
 
+def is_source(table: Table, unit: Unit) -> bool:
+    """Return True if a unit's replica was demoted cleanly, still runs, and has no successor yet."""
+    return _roles(table, table.cluster.groups[unit.group]).get(unit.nodeid) is SwitchoverRole.SOURCE
+
+
 def awaits_successor(table: Table, group: Group) -> bool:
     """Return True if a successor is being promoted, or has yet to restore the replicas that it made stale."""
     return SwitchoverRole.SUCCESSOR in _roles(table, group).values()
