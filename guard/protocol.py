@@ -17,6 +17,8 @@ OUTPUT_MAX: Final = 4096
 """The number of bytes kept from the end of a program's output."""
 TEXT_MAX: Final = 1024
 """The length limit of an error text, in characters."""
+AGENT_SECRETS: Final = "AISEXEC_SECRETS"
+"""The variable with an agent's passwords, one on each line. libais/ocf/bin/logger reads it too."""
 NOT_SHOWN: Final = "(not shown)"
 """Replaces a secret in a program's output."""
 SECRET_MIN: Final = 4

@@ -1,4 +1,4 @@
-"""Removes the values of a service's `environment` from its output, before anything keeps or logs it."""
+"""Removes a service's secrets from its output, before anything keeps or logs it."""
 
 from __future__ import annotations
 
@@ -7,19 +7,20 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from aisexec_guard.protocol import NOT_SHOWN, SECRET_MIN
+from aisexec_guard.protocol import AGENT_SECRETS, NOT_SHOWN, SECRET_MIN
 
 OWN_PREFIXES: Final = ("SA_AMF_", "OCF_")
 """The prefixes of the variables that the daemon sets by itself."""
 
 
 def secrets_in(env: Mapping[str, str]) -> list[str]:
-    """Return the values that come from a service's `environment` lines.
-
-    Only a component's commands have such lines. An agent has none, and the daemon parses its output.
-    """
-    if "SA_AMF_COMPONENT_NAME" not in env or "OCF_RESOURCE_INSTANCE" in env:
+    """Return the values that come from a service's `environment` lines, or an agent's passwords."""
+    if "SA_AMF_COMPONENT_NAME" not in env:
         return []
+    if "OCF_RESOURCE_INSTANCE" in env:
+        # The daemon parses the metadata, and the output of commands that are no action.
+        is_parsed = env.get("OCF_RESKEY_CRM_meta_name", "meta-data") == "meta-data"
+        return [] if is_parsed or AGENT_SECRETS not in env else [env[AGENT_SECRETS]]
     return [value for name, value in env.items() if not name.startswith(OWN_PREFIXES)]
 
 

@@ -15,7 +15,9 @@ from aisexec.config.types.agent_metadata import parse_actions as parse_actions
 from aisexec.config.types.cluster import META, OCF_ROOT, Check, Component
 from aisexec.config.types.wrappers import STOP_REPLICA
 from aisexec.services.base.programs import Command, Ran, describe_failure
+from aisexec.services.failover.amf.drivers.secrets import secrets_of
 from aisexec.services.failover.amf.names import resource_name
+from aisexec_guard.protocol import AGENT_SECRETS
 
 RUNNING: Final = (0, 190)
 """The exit statuses of a monitor for a running resource. 190 means that it is degraded."""
@@ -130,7 +132,9 @@ def component_of(command: Command) -> str:
 def base_variables(component: Component, node: str) -> dict[str, str]:
     """Return the environment variables that are the same for all actions of a component's agent."""
     provider, kind = component.instantiate[0].split("/")[-2:]
+    secrets = secrets_of([component])
     return {
+        **({AGENT_SECRETS: "\n".join(secrets)} if secrets else {}),
         "OCF_ROOT": OCF_ROOT,
         "OCF_RA_VERSION_MAJOR": "1",
         "OCF_RA_VERSION_MINOR": "1",

@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator
 from typing import Final
 
 from aisexec.config.types.cluster import META, Component
-from aisexec.config.types.secret_names import SECRET_NAME
 from aisexec.config.types.wrappers import KILL_UNIT
 from aisexec.services.base.programs import UNKNOWN_STATUS, Command, Ended, Ran
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION, SHOW_STOP_RESULT
+from aisexec.services.failover.amf.drivers.secrets import URL_PASSWORD, secrets_of
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec_guard.core.unit_members import SHOW_TIMEOUTS
-from aisexec_guard.protocol import NOT_SHOWN, SECRET_MIN
+from aisexec_guard.protocol import NOT_SHOWN
 
 START, STOP, CHECK, PROBE = "start", "stop", "check", "probe"
 
 SETUP: Final = "setup"
 """The name of a command that only passes something to the guard, or reads a setting."""
-
-_URL_PASSWORD: Final = re.compile(r"(://[^\s/:@]*:)[^\s/@]+@")
 
 
 def action_name(component: Component, command: Command, check: Command | None) -> str:
@@ -78,19 +74,6 @@ def without_secrets(unit: LocalUnit, text: str) -> str:
     """Return a text without the passwords of a unit's steps, both as they run and as they are configured."""
     if not text:
         return ""
-    secrets: set[str] = set()
-    for component in (*unit.components, *unit.config.components):
-        secrets.update(_secrets(component))
-    # The longest comes first, because one secret may contain another.
-    for secret in sorted(secrets, key=lambda candidate: (-len(candidate), candidate)):
+    for secret in secrets_of((*unit.components, *unit.config.components)):
         text = text.replace(secret, NOT_SHOWN)
-    return _URL_PASSWORD.sub(rf"\1{NOT_SHOWN}@", text)
-
-
-def _secrets(component: Component) -> Iterator[str]:
-    check = component.check.argv if component.check else ()
-    words = (*component.instantiate, *component.terminate, *component.cleanup, *component.prepare, *check)
-    settings = [*component.env, *(word.partition("=")[::2] for word in words)]
-    return (
-        setting for name, setting in settings if len(setting) >= SECRET_MIN and SECRET_NAME.fullmatch(name)
-    )
+    return URL_PASSWORD.sub(rf"\1{NOT_SHOWN}@", text)
