@@ -208,7 +208,7 @@ def test_seed(seed: int) -> None:
 
 
 def test_plans_draw_every_verb_and_survive_their_text_form() -> None:
-    plans = [make_plan(seed, profile="operator") for seed in range(200)]
+    plans = [make_plan(seed, profile=profile) for seed in range(200) for profile in ("operator", "database")]
     assert {step.verb for plan in plans for step in plan.steps} >= OPERATOR_VERBS.keys()
     assert all(parse(plan.text()) == plan for plan in plans)
     page = (ROOT / "docs/man/aisexec-sim.8").read_text()

@@ -48,7 +48,15 @@ from aisexec_tools.sim.cluster.history import History
 from aisexec_tools.sim.durable import complete_state, go_on, two_disks
 from aisexec_tools.sim.edits import newest_data, one_holder, undisturbed, unrelated
 from aisexec_tools.sim.services import ckpt, kv, msg
-from aisexec_tools.sim.services.amf import fenced, invariants, kept_rows, maintained, one_active, one_mount
+from aisexec_tools.sim.services.amf import (
+    fenced,
+    held_rows,
+    invariants,
+    kept_rows,
+    maintained,
+    one_active,
+    one_mount,
+)
 from aisexec_tools.sim.services.lck import exclusion
 from aisexec_tools.sim.services.registry import SERVICES
 
@@ -57,7 +65,7 @@ Checker = Callable[[History], None]
 
 _OF_EDITS: tuple[Checker, ...] = (one_holder.check, undisturbed.check, unrelated.check, newest_data.check)
 
-WITH_EDITS: tuple[Checker, ...] = (*_OF_EDITS, invariants.check, needless_stops.check)
+WITH_EDITS: tuple[Checker, ...] = (*_OF_EDITS, invariants.check, needless_stops.check, held_rows.check)
 """The checkers for a plan that edits amf.conf. The other checkers of AMF know services by their names."""
 
 ALL: tuple[Checker, ...] = (
@@ -88,6 +96,7 @@ ALL: tuple[Checker, ...] = (
     true_health.check,
     next_steps.check,
     kept_rows.check,
+    held_rows.check,
     notices.check,
     bad_lines.check,
     ledger_progress.check,
@@ -139,6 +148,8 @@ WITH_OPERATOR: tuple[Checker, ...] = (
     complete_state.check,
     next_steps.check,
     kept_rows.check,
+    held_rows.check,
+    needless_stops.check,
     true_health.check,
 )
 """The checkers for a plan with an operator. The others assume a fixed nodelist, or a run that settles."""

@@ -48,6 +48,10 @@ METADATA: Final = """
 <action name="monitor" timeout="1s" interval="500ms"/>
 """
 
+PATIENT_METADATA: Final = METADATA.replace('"start" timeout="2s"', '"start" timeout="20s"').replace(
+    '"notify" timeout="500ms"', '"notify" timeout="20s"'
+)
+
 
 def is_agent_action(argv: Sequence[str]) -> bool:
     """Return True if a command runs an action of an OCF agent."""
@@ -80,6 +84,7 @@ class SimulatedAgents:
         self._kernel, self._record, self._launch = kernel, record, launch
         self._promoted: set[str] = set()
         self._parameters: dict[str, dict[str, str | None]] = {}
+        self.metadata = METADATA
         self.started: set[str] = set()
         """The components that an agent has started or tried to start."""
         self.scorer: Callable[[], int] | None = None
@@ -95,7 +100,7 @@ class SimulatedAgents:
         """Perform an agent's action, and return its exit status and output."""
         kernel, runs = self._kernel, component in self._kernel.workloads
         if action == "meta-data":
-            return RUNS, METADATA
+            return RUNS, self.metadata
         notification = notification_of(env) if action == "notify" and runs else ""
         if notification == "post-demote" and listed_nodes(env, "demote") != [env[f"{META}on_node"]]:
             self._record(DETACHED, component)

@@ -14,11 +14,14 @@ from math import inf
 from typing import Final, NamedTuple, Protocol, Self
 
 from aisexec_tools.sim.cluster import attribute_commands
-from aisexec_tools.sim.cluster.agents import COMMITTED, HAS_ROWS
+from aisexec_tools.sim.cluster.data_witness import Witness
 from aisexec_tools.sim.guard.machine import Thing
 
 TICK: Final = 0.1
 """The seconds between two steps of a running server's own work."""
+
+RATE: Final = "OCF_RESKEY_rate"
+"""The variable of the agents' parameter that sets a new server's `write_rate`."""
 
 LINK_TIMEOUT: Final = 60.0
 """The seconds after which both databases give up a silent connection, with their default settings."""
@@ -26,6 +29,8 @@ LINK_TIMEOUT: Final = 60.0
 
 class Node(attribute_commands.Node, Protocol):
     powered: bool
+    paused: bool
+    is_previous_release: bool
 
     @property
     def peers(self) -> Mapping[int, Node]: ...
@@ -92,6 +97,8 @@ class Database(ABC):
     agent: str
     retry_time: float
     """The seconds between two attempts to connect."""
+    stale_time: float
+    """The manual's limit for staleness."""
 
     def __init__(self, node: Node, port: str, *, is_empty: bool = False) -> None:
         self.node, self.port = node, port
@@ -119,6 +126,7 @@ class Database(ABC):
         self.query_error = ""
         """The message with which a query for the position fails."""
 
+        self.witness = Witness(self)
         self._connection: Connection | None = None
         self._heard_at = self._retry_at = 0.0
         self._workload: Thing | None = None
@@ -145,6 +153,13 @@ class Database(ABC):
     def is_connected(self) -> bool:
         return self.runs and bool(self.source) and self._connection is not None
 
+    @property
+    def answers_at_once(self) -> bool:
+        return not (self.query_time or self.query_error)
+
+    def has_applied(self, rows: Sequence[Row]) -> bool:
+        return not rows or self.rows[len(rows) - 1 : len(rows)] == [rows[-1]]
+
     def servers(self) -> dict[str, Self]:
         """Return the servers of the same service, by the names of their nodes."""
         found = (node.databases.get((self.agent, self.port)) for node in self.node.peers.values())
@@ -169,11 +184,13 @@ class Database(ABC):
     def _begin(self) -> None:
         self.starts += 1
         self.started_at, self.is_writable, self._connection = self.node.now, False, None
+        self.witness.on_started()
         starts = self.starts
 
         def tick() -> None:
             if self.runs and self.starts == starts:
                 self._work(TICK)
+                self.witness.on_tick()
                 self.node.guard.kernel.later(TICK, tick)
 
         self.node.guard.kernel.later(TICK, tick)
@@ -198,19 +215,13 @@ class Database(ABC):
         self.rows += rows
         return rows
 
-    def _is_copied(self, row: Row) -> bool:
-        others = (server for server in self.servers().values() if server is not self and server.runs)
-        return any(row in reversed(other.received) for other in others)
-
-    def _acknowledge(self, row: Row, *, is_copied: bool) -> None:
-        node = self.node
+    def _acknowledge(self, row: Row) -> None:
         self.acknowledged.append(row)
-        has_quorum = node.serving and node.executive.quorate
-        node.guard.components.record(COMMITTED, self.component, row, is_copied, has_quorum)
+        self.witness.on_acknowledged(row)
 
     def promote(self) -> None:
         self.is_writable, self._connection = True, None
-        self.node.guard.components.record(HAS_ROWS, self.component, frozenset(self.rows))
+        self.witness.on_promoted()
 
     # Replication.
 

@@ -48,14 +48,14 @@ from aisexec_tools.sim.cluster.agents import (
     variables_of,
 )
 from aisexec_tools.sim.cluster.attribute_commands import AttributeCommands, Request, Script
-from aisexec_tools.sim.cluster.database import TICK, Node
+from aisexec_tools.sim.cluster.database import RATE, TICK, Node
 from aisexec_tools.sim.cluster.mariadb_server import CANNOT_CONNECT, MariaDb
 from aisexec_tools.sim.cluster.software import STRAY_PREFIX
 from aisexec_tools.sim.guard.processes import Process, Program
 
 AGENT: Final = f"ocf:heartbeat:{ELECTING}"
 
-WRITER, EMPTY = "OCF_RESKEY_writer", "OCF_RESKEY_empty"
+WRITER, EMPTY, PARALLEL = "OCF_RESKEY_writer", "OCF_RESKEY_empty", "OCF_RESKEY_parallel"
 
 ELECTED: Final = "100"
 
@@ -101,12 +101,16 @@ class ElectingAgent:
         guard.components.record(ACTED, process.component)
         component = process.component.removeprefix(STRAY_PREFIX)
         status, output = guard.software.agents.act(component, action, env)
+        port = env.get(FIXED, "")
         if status not in (RUNS, PROMOTED):
+            if (ELECTING, port) in self._node.databases:
+                self.database(port).witness.is_sound = False
             process.exit(status, output)
             return
-        port = env.get(FIXED, "")
         if (ELECTING, port) not in self._node.databases:
             self._node.databases[ELECTING, port] = MariaDb(self._node, port, is_empty=env.get(EMPTY) == "1")
+            self.database(port).write_rate = float(env.get(RATE, 0))
+            self.database(port).is_parallel = env.get(PARALLEL) == "1"
         call = _Action(env)
         script = call.perform(action, component, self.database(port))
         self._commands.run(process, script, lambda: process.exit(*call.failure or (status, output)))
@@ -146,6 +150,7 @@ class _Action:
                 for node in self._nodes:
                     yield Request(REMOVE, node, self._gtid)
             case "demote":
+                database.witness.on_demoted()
                 database.is_writable = False
                 yield from self.delete_score()
             case "pre-promote":

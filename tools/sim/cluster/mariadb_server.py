@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from math import inf
 from typing import Final, Self
 
-from aisexec_tools.sim.cluster.agents import ELECTING
+from aisexec_tools.sim.cluster.agents import COMMITTED, ELECTING, HAS_ROWS
 from aisexec_tools.sim.cluster.database import Database, Node, Rate, Row, is_prefix
 
 SEMI_SYNC_TIMEOUT: Final = 10.0
@@ -31,6 +31,7 @@ def gtids(rows: Iterable[Row], *, by_server: bool = False) -> str:
 class MariaDb(Database):
     agent = ELECTING
     retry_time = 60.0
+    stale_time = 5.0
 
     def __init__(self, node: Node, port: str, *, is_empty: bool = False) -> None:
         super().__init__(node, port, is_empty=is_empty)
@@ -150,14 +151,22 @@ class MariaDb(Database):
                     return
                 self.waits = False
             self.unwaited += self.is_semi_sync and not self.waits
-            self._acknowledge(self._pending.pop(0), is_copied=is_copied)
+            self._acknowledge(self._pending.pop(0))
             self._uncommitted = [] if self.flush_setting == 3 else [row]
         self.waits = self.is_semi_sync and (self.waits or is_level)
+
+    def _acknowledge(self, row: Row) -> None:
+        super()._acknowledge(row)
+        node = self.node
+        is_applied = any(row in reversed(replica.rows) for replica in self.replicas())
+        has_quorum = node.serving and node.executive.quorate
+        node.guard.components.record(COMMITTED, self.component, row, is_applied, has_quorum)
 
     def promote(self) -> None:
         """The agent stops both threads, and leaves the rest of the relay log unapplied."""
         self.io_runs = self.sql_runs = False
         self.flush_setting = 3 if self.has_hook else self.flush_setting
+        self.node.guard.components.record(HAS_ROWS, self.component, frozenset(self.rows))
         super().promote()
 
     # Replication.
@@ -174,12 +183,13 @@ class MariaDb(Database):
     def stop_sql_thread(self, error: str = "") -> None:
         self.sql_runs, self.sql_error = False, error
 
-    def start_threads(self) -> None:
-        """START SLAVE. If both threads were stopped, that discards the relay log."""
+    def start_threads(self, *, with_io: bool = True) -> None:
+        """START SLAVE, or only its SQL thread. If both threads were stopped, that discards the relay log."""
         if not (self.io_runs or self.sql_runs):
             self.relay_log = []
-        self.io_runs = self.sql_runs = bool(self.source)
-        self.io_error, self.sql_error, self._retry_at = 0, "", 0.0
+        self.sql_runs, self.sql_error = bool(self.source), ""
+        if with_io:
+            self.io_runs, self.io_error, self._retry_at = bool(self.source), 0, 0.0
         self.catch_up()
 
     def catch_up(self, seconds: float = 0.0) -> None:
@@ -207,7 +217,8 @@ class MariaDb(Database):
         known = len(self.rows) + len(self.relay_log)
         if known != len(source.rows) and self._connect(source):
             count = self._transfers.take(self.receive_rate, seconds, len(source.rows) - known)
-            self.relay_log += source.rows[known : known + count]
+            self.relay_log += (rows := source.rows[known : known + count])
+            self.witness.copies.update(rows)
 
     def _apply(self, seconds: float) -> None:
         if self.conflict:

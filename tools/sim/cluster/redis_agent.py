@@ -21,12 +21,15 @@ from aisexec_tools.sim.cluster.agents import (
     notification_of,
     variables_of,
 )
-from aisexec_tools.sim.cluster.database import Node
+from aisexec_tools.sim.cluster.database import RATE, Node
 from aisexec_tools.sim.cluster.redis_server import AGENT_NAME, NO_PRIMARY, Redis
 from aisexec_tools.sim.cluster.software import STRAY_PREFIX
 from aisexec_tools.sim.guard.processes import Process, Program
 
 AGENT: Final = f"ocf:heartbeat:{AGENT_NAME}"
+
+SCORE: Final = 101
+"""The real agent's score of a replica with the default priority and one client."""
 
 LINK_POLL: Final = 1.0
 """The seconds for which the agent sleeps while the link is down."""
@@ -56,18 +59,22 @@ class RedisAgent:
         guard.components.record(ACTED, process.component)
         component = process.component.removeprefix(STRAY_PREFIX)
         status, output = guard.software.agents.act(component, action, env)
+        port = env.get(FIXED, "")
         if status not in (RUNS, PROMOTED):
+            if (failed := self._node.databases.get((AGENT_NAME, port))) is not None:
+                failed.witness.is_sound = False
             process.exit(status, output)
             return
-        port = env.get(FIXED, "")
         if (AGENT_NAME, port) not in self._node.databases:
             self._node.databases[AGENT_NAME, port] = Redis(self._node, port)
+            self.database(port).write_rate = float(env.get(RATE, 0))
         server = self.database(port)
         server.component = component
         match notification_of(env) if action == "notify" else action:
             case "start" if server.start(component):
                 _follow_primary(process, server, env)
             case "demote":
+                server.witness.on_demoted()
                 _follow_primary(process, server, env)
             case "post-demote" | "post-promote" if server.runs and not server.is_writable:
                 _follow_primary(process, server, env)

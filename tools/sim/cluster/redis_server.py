@@ -24,6 +24,7 @@ PING_INTERVAL: Final = 10.0
 class Redis(Database):
     agent = AGENT_NAME
     retry_time = 1.0
+    stale_time = 30.0
 
     def __init__(self, node: Node, port: str, *, is_empty: bool = False) -> None:
         super().__init__(node, port, is_empty=is_empty)
@@ -57,7 +58,7 @@ class Redis(Database):
         rows = self._append(count)
         self._send([*rows])
         for row in rows:
-            self._acknowledge(row, is_copied=self._is_copied(row))
+            self._acknowledge(row)
 
     def _send(self, rows: list[Row | None]) -> None:
         for row in rows:

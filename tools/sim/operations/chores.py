@@ -13,7 +13,7 @@ from aisexec.config.types.options import COROSYNC_CONF
 from aisexec.journal.backup import NUMBER, pack_backup
 from aisexec.journal.recovery import recover
 from aisexec_tools.common import stored
-from aisexec_tools.sim.operations import files
+from aisexec_tools.sim.operations import database_faults, files
 from aisexec_tools.sim.operations.logbook import Risk
 from aisexec_tools.sim.operations.machines import ConfiguredNode, Site
 from aisexec_tools.sim.operations.terminal import Terminal
@@ -39,7 +39,8 @@ class Chores:
         arguments: list[object] = []
         for name, word in zip(parameters(step.verb), step.arguments, strict=True):
             is_node = name in ("NODE", "MEMBER")
-            value = self._site.named(word) if is_node else word if word in name.split("|") else None
+            is_valid = word in name.split("|") or (name == "SECONDS" and word.replace(".", "", 1).isdigit())
+            value = self._site.named(word) if is_node else word if is_valid else None
             if value is None:
                 raise PlanError(f"step '{step}': {word} is not {'in the plan' if is_node else name}")
             arguments.append(value)
@@ -83,7 +84,23 @@ class Chores:
             destroyed = {one.nodeid for one in self._site.machines.values() if one.is_destroyed}
             self._site.history.disks_lost |= destroyed.difference(node.listed)
 
+    def database(self, node: ConfiguredNode, fault: str, seconds: str) -> None:
+        def inject() -> None:
+            for server in node.databases.values():
+                self._site.later(float(seconds), database_faults.inject(server, fault))
+
+        self._site.do(inject)
+
     # Commands.
+
+    def standby(self, node: ConfiguredNode, switch: str) -> None:
+        word = "standby" if switch == "on" else "unstandby"
+        if here := node if node.up else next(iter(self._site.running), None):
+            self._terminal.run(here, "aisctl", "node", word, node.name)
+
+    def move(self, node: ConfiguredNode, target: ConfiguredNode) -> None:
+        if node.up:
+            self._terminal.run(node, "aisctl", "service", "move", files.DATABASE, target.name)
 
     def maintenance(self, node: ConfiguredNode, switch: str) -> None:
         if node.up:

@@ -19,6 +19,7 @@ from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF, ConfigResult, 
 from aisexec.loop.compared import compared_settings
 from aisexec_tools.aisctl.init import configuration
 from aisexec_tools.aisctl.new_nodes import NewNode
+from aisexec_tools.sim.cluster import redis_agent
 from aisexec_tools.sim.cluster.electing_agent import AGENT
 from aisexec_tools.sim.plans.plan import Plan, Setup
 from aisexec_tools.sim.rehearsal.files import File
@@ -88,6 +89,8 @@ def _services(setup: Setup, servers: Sequence[int]) -> str:
         steps[FILES] = ["mount = /dev/disk /data"]
     if setup.database:
         agent = f"agent = {AGENT} writer={setup.writer:g} empty={setup.empty:g}"
+        agent = f"agent = {redis_agent.AGENT}" if setup.redis else agent
+        agent += f" rate={setup.rate:g}" * bool(setup.rate) + " parallel=1" * bool(setup.parallel)
         steps[DATABASE] = [agent, "standby = all", "every = 2s", "address = 192.0.2.2/24"]
     nodes = [f"nodes = {' '.join(map(name_of, servers))}"] if servers else []
     blocks = ([f"service {name} {{", *nodes, *lines] for name, lines in steps.items())

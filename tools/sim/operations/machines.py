@@ -7,9 +7,11 @@ from math import inf
 from typing import Any, cast
 
 from aisexec.config.types.options import FileTask
+from aisexec_tools.sim.cluster.agents import PATIENT_METADATA
 from aisexec_tools.sim.cluster.fence_devices import Action, FenceDevices
 from aisexec_tools.sim.cluster.network import Network
 from aisexec_tools.sim.cluster.node import Node
+from aisexec_tools.sim.cluster.redis_agent import SCORE
 from aisexec_tools.sim.guard.network import DEFAULT_DEVICE
 from aisexec_tools.sim.operations import files
 from aisexec_tools.sim.operations.logbook import Fenced
@@ -146,6 +148,11 @@ class Site(Network):
         self._events_max = events_max
         for nodeid in members:
             self.machines[nodeid].texts = texts[nodeid]
+        for agents in (machine.guard.software.agents for machine in self.machines.values()):
+            if plan.setup.patient:
+                agents.metadata = PATIENT_METADATA
+            if plan.setup.redis:
+                agents.scorer = lambda: SCORE
         if (device := first.options.quorum.device) is not None:
             self.arbiter = Qnetd(device, lambda nodeid: not self.nodes[nodeid].paused)
             self.arbiter.TRUST = device.timeout / 1000

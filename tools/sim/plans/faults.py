@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from aisexec_tools.sim.plans import restarts, slow_data
 from aisexec_tools.sim.plans.bad_lines import draw_bad_line, with_bad_line
 from aisexec_tools.sim.plans.callback_faults import draw_callback_fault
+from aisexec_tools.sim.plans.databases import draw_databases
 from aisexec_tools.sim.plans.disks import with_disk
 from aisexec_tools.sim.plans.edits import draw_edits
 from aisexec_tools.sim.plans.leases import draw_short_outages
@@ -63,6 +64,7 @@ PROFILES = {
     "leases": "single nodes are cut off or paused, and are back within a separate lease",
     "unlisted": "no nodelist: the nodes learn each other, under the faults of other profiles",
     "operator": "an operator changes a cluster from `aisctl init`, and then follows its status",
+    "database": "a replicated MariaDB or Redis has a writer, backlogs, broken links and slow queries",
     "edits": "amf.conf is edited during maintenance, slow and failed stops, restarts and node losses",
     "lines": "one line loses single datagrams or all long frames; delivery is judged while that lasts",
     "survivals": "clusters from `aisctl init`, and only disturbances that must cost no service, lock or node",
@@ -170,6 +172,8 @@ def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") ->
 def _draw_with_variations(seed: int, nodes: int | None, profile: str) -> Plan:
     if profile == "edits":
         return draw_edits(seed, nodes)
+    if profile == "database":
+        return draw_databases(seed, nodes)
     if profile == "operator":
         return draw_operations(seed, nodes)
     if profile == "survivals":

@@ -51,6 +51,12 @@ SERVICE_VERBS: dict[str, str] = {
 VOTER_FILES = ("same", "no-amf", "disabled", "no-fence")
 """How a voter's files differ: not at all, no amf.conf, `amf.mode: disabled`, or no fence settings."""
 
+DATABASE_FAULTS = (
+    "refused", "silent", "thin", "slow-query", "hung-query", "failed-query", "backlog", "locked", "stopped",
+    "respawn", "domain", "kill", "torn",
+)  # fmt: skip
+"""The faults of a replicated database, which `operations/database_faults.py` injects."""
+
 OPERATOR_VERBS: dict[str, str] = {
     "spare": "NODE: the machine is not in the cluster until it is added",
     "voter": f"NODE {'|'.join(VOTER_FILES)}: the node runs no services, and starts with such files",
@@ -63,6 +69,9 @@ OPERATOR_VERBS: dict[str, str] = {
     "expect": "NODE: lower the expected votes to those of its ring, if all absent nodes are destroyed",
     "add": "NODE MEMBER: run `aisctl node add` on NODE, and start the spare MEMBER with NODE's files",
     "remove": "NODE MEMBER: shut MEMBER down permanently, and run `aisctl node remove` on NODE",
+    "standby": "NODE on|off: run `aisctl node standby` or `unstandby` for the node",
+    "move": "NODE MEMBER: run `aisctl service move` on NODE, to make MEMBER the database's primary",
+    "database": f"NODE {'|'.join(DATABASE_FAULTS)} SECONDS: inject a fault into the node's database server",
     "backup": "NODE: back up the node's durable state",
     "restore": "new|same: stop all nodes, restore that backup on new disks or the same, and start them",
 }
@@ -240,6 +249,14 @@ class Setup:
     """1 if that service's primary commits rows."""
     empty: float = 0.0
     """1 if that service's servers begin without a transaction."""
+    redis: float = 0.0
+    """1 if that service is Redis instead."""
+    rate: float = 0.0
+    """The rows per second that a client commits on that service's primary."""
+    parallel: float = 0.0
+    """1 if MariaDB's replicas apply rows in worker threads."""
+    patient: float = 0.0
+    """1 if the agents' starts and notifications time out after 20 seconds, instead of 2 and 0.5."""
 
 
 @dataclass(frozen=True)
