@@ -32,6 +32,8 @@ from aisexec_tools.sim.checkers.registry import Checker
 from aisexec_tools.sim.cluster import notifier
 from aisexec_tools.sim.cluster.agents import COMMITTED, DETACHED, FOLLOWS, HAS_ROWS, OLD_PARAMETERS
 from aisexec_tools.sim.cluster.components import IN_MAINTENANCE
+from aisexec_tools.sim.cluster.data_witness import GIVEN_UP, Loss
+from aisexec_tools.sim.cluster.database import FIRST_ROW
 from aisexec_tools.sim.cluster.history import (
     Answered,
     Called,
@@ -58,7 +60,7 @@ from aisexec_tools.sim.cluster.stall_sample import STALLS, LineSample
 from aisexec_tools.sim.operations.logbook import Command, Outage, Refusal
 from aisexec_tools.sim.plans.plan import Votes
 from aisexec_tools.sim.services import amf, ckpt, clm, evs, evt, lck, msg
-from aisexec_tools.sim.services.amf import kept_rows
+from aisexec_tools.sim.services.amf import held_rows, kept_rows
 from aisexec_tools.sim.services.amf.cluster import DISK_KEY, FILES, WITH_UNIT
 from aisexec_tools.sim.services.amf.snapshot import AmfSnapshot
 from aisexec_tools.sim.services.ckpt import failover
@@ -706,6 +708,12 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("promoted without a replicated row", kept_rows.check,
      adding(Notified(8.0, A, 0, COMMITTED, ("db", "row", True, True)),
             Notified(9.0, A, 0, HAS_ROWS, ("db", frozenset())))),
+    ("promoted without a row of a relay log", held_rows.check,
+     adding(Notified(9.0, A, 0, GIVEN_UP, ("db", "mariadb", (Loss(FIRST_ROW, (2,), True, False, False),))))),
+    ("promoted without an old row", held_rows.check,
+     adding(Notified(9.0, A, 0, GIVEN_UP, ("db", "redis", (Loss(FIRST_ROW, (), False, True, False),))))),
+    ("promoted without a row of a sound primary", held_rows.check,
+     adding(Notified(9.0, A, 0, GIVEN_UP, ("db", "redis", (Loss(FIRST_ROW, (2,), False, False, True),))))),
     ("two actions at once", amf.one_action.check,
      instead(DEMOTED, DEMOTED, *[DEMOTED._replace(event="acted")] * 2)),
     ("promoted after it was off", amf.current.check,
