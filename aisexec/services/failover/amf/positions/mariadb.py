@@ -1,0 +1,202 @@
+"""MariaDB's positions, and the query for them.
+
+A position lists the last applied GTID (domain-server-number) of each domain and server, as in `0-1-7,0-2-9`.
+If the relay log has more, a plus sign and the last received GTID of those domains follow: `0-1-7+0-2-9`.
+
+The agent sets `gtid_strict_mode`, so each domain has one history, in which the numbers rise. A server that
+has a GTID therefore has all earlier ones of that history. It need not list them: a replica that began with a
+backup, or that filters transactions, never logs some servers' GTIDs.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+from aisexec.services.base.programs import Command
+from aisexec.services.failover.amf.positions.types import (
+    POSITION_MAX,
+    Database,
+    Order,
+    ServerState,
+    detail,
+    order_of,
+)
+
+QUERY: Final = (
+    "select 'settings', @@read_only, @@rpl_semi_sync_master_enabled, @@innodb_flush_log_at_trx_commit;"
+    " select lower(variable_name),"
+    " if(variable_name = 'uptime', unix_timestamp() - variable_value, variable_value)"
+    " from information_schema.global_status"
+    " where variable_name in ('uptime', 'rpl_semi_sync_master_status', 'rpl_semi_sync_master_no_tx');"
+    " show slave status;"
+    " select 'position', @@gtid_binlog_state, @@gtid_slave_pos, 'end'"
+)
+"""The position comes last, so it has every write that preceded `read_only`, the counter or a link's end.
+
+The row `uptime` has the time of the server's start. Both of its terms use the time at which the statement
+began, so it is exact, and a step of the clock does not change it.
+"""
+
+# The columns of `show slave status`. MariaDB only appends new ones. With their names, the output of a server
+# that has an error could exceed what the guard keeps.
+MASTER_HOST: Final = 1
+SLAVE_IO_RUNNING: Final = 10
+SLAVE_SQL_RUNNING: Final = 11
+LAST_IO_ERRNO: Final = 34
+LAST_SQL_ERRNO: Final = 36
+GTID_IO_POS: Final = 43
+
+DURABLE_FLUSH: Final = "3"
+"""The `innodb_flush_log_at_trx_commit` with which a commit is on the disk before its acknowledgement."""
+
+CACHED_POSITIONS_MAX: Final = 256
+
+_GTID: Final = re.compile(r"([0-9]{1,10})-([0-9]{1,10})-([0-9]{1,20})")
+_QUOTED_DATA: Final = re.compile(r"\.? (?:Default database|Query): .*|(?<=Duplicate entry) '.*?'(?= for key)")
+"""The parts of an error that quote a statement or a row, and so may have a password."""
+
+
+class _Gtid(NamedTuple):
+    domain: int
+    server: int
+    number: int
+
+
+class _Position(NamedTuple):
+    applied: tuple[_Gtid, ...]
+    unapplied: tuple[_Gtid, ...]
+
+    def lists(self, gtid: _Gtid) -> bool:
+        """Return True if the position has this GTID, or a later one of the same domain and server."""
+        return any(own[:2] == gtid[:2] and own.number >= gtid.number for own in self.applied + self.unapplied)
+
+
+def compare(position: str, other: str) -> Order:
+    """Return how a position relates to another."""
+    try:
+        first, second = _read(position), _read(other)
+    except ValueError:
+        return Order.INCOMPARABLE
+    return order_of(has_all=_has_all(first, second), other_has_all=_has_all(second, first))
+
+
+def distance(position: str, goal: str) -> int | None:
+    """Return the number of transactions by which a position is behind a goal, summed over the domains."""
+    try:
+        own, wanted = (_highest(one.applied + one.unapplied) for one in (_read(position), _read(goal)))
+    except ValueError:
+        return None
+    return sum(max(0, number - own.get(domain, 0)) for domain, number in wanted.items())
+
+
+def _has_all(position: _Position, other: _Position) -> bool | None:
+    """Return whether a position has all of another, or None if that depends on what its relay log holds."""
+    other_applied = _highest(other.applied)
+    heads = [gtid for gtid in other.applied if gtid.number == other_applied[gtid.domain]]
+    lacking = [gtid for gtid in (*heads, *other.unapplied) if not position.lists(gtid)]
+    # A relay log shows only its last GTID, and may have earlier ones of any server.
+    applied, received = _highest(position.applied), _highest(position.unapplied)
+    if not all(applied.get(gtid.domain, 0) < gtid.number < received.get(gtid.domain, 0) for gtid in lacking):
+        return False
+    # Two relay logs that lead to the GTIDs of one server come from that server's history.
+    shared = {gtid.domain for gtid in other.unapplied if position.lists(gtid)}
+    shared |= {gtid.domain for gtid in position.unapplied if other.lists(gtid)}
+    return all(gtid.domain in shared for gtid in lacking) or None
+
+
+def _highest(gtids: Iterable[_Gtid]) -> dict[int, int]:
+    """Return the highest number of each domain."""
+    return {gtid.domain: gtid.number for gtid in sorted(gtids, key=lambda gtid: gtid.number)}
+
+
+@lru_cache(CACHED_POSITIONS_MAX)
+def _read(position: str) -> _Position:
+    applied, _, unapplied = position.partition("+")
+    return _Position(_gtids(applied), _gtids(unapplied))
+
+
+def _gtids(*lists: str) -> tuple[_Gtid, ...]:
+    """Return the last GTID of each domain and server in some lists, in order. Raises ValueError."""
+    gtids = []
+    for word in (word for text in lists if text for word in text.split(",")):
+        if not (found := _GTID.fullmatch(word)):
+            raise ValueError(f"'{detail(word)}' is no GTID")
+        gtids.append(_Gtid(*map(int, found.groups())))
+    return tuple({gtid[:2]: gtid for gtid in sorted(gtids)}.values())
+
+
+def _text(gtids: Iterable[_Gtid]) -> str:
+    return ",".join("-".join(map(str, gtid)) for gtid in gtids)
+
+
+def command(variables: Mapping[str, str]) -> Command:
+    """Return the query, with the client, socket and account that the agent uses for replication."""
+    client = variables.get("OCF_RESKEY_client_binary", "").split() or ["mysql"]
+    argv = (
+        client[0],
+        "--no-defaults",  # an option file could replace the password, or change the output
+        *(word for word in client[1:] if "defaults" not in word.partition("=")[0]),
+        "--socket=" + variables.get("OCF_RESKEY_socket", "/var/run/mysqld/mysqld.sock"),
+        "--user=" + variables.get("OCF_RESKEY_replication_user", "root"),
+        "--skip-ssl",  # MariaDB 11 would use TLS on the Unix socket, which costs more than the query
+        "--skip-reconnect",
+        "--batch",
+        "--skip-column-names",
+        "--execute=" + QUERY,
+    )
+    return Command(argv, {"MYSQL_PWD": variables.get("OCF_RESKEY_replication_passwd", "")}, keeps=False)
+
+
+def parse(output: str) -> ServerState:
+    """Read the output of the query. Raises ValueError."""
+    rows = [line.split("\t") for line in output.split("\n")]
+    named = {row[0]: row[1:] for row in rows}
+    try:
+        read_only, semi_sync, flush = named["settings"]
+        (started,) = named["uptime"]
+        (waits,) = named["rpl_semi_sync_master_status"]
+        (unwaited,) = named["rpl_semi_sync_master_no_tx"]
+        logged, replicated, _ = named["position"]
+        count = int(unwaited) % 2**64
+    except (KeyError, ValueError):
+        raise ValueError("the server's answer is incomplete or too long") from None
+    status = next((row for row in rows if len(row) > GTID_IO_POS), [""] * (GTID_IO_POS + 1))
+    is_writable = read_only in ("0", "OFF")
+    is_applying = status[SLAVE_SQL_RUNNING] == "Yes"
+
+    # The binary log lacks what a replica has filtered out, and what it has got from a backup.
+    applied = _gtids(logged, replicated)
+    highest = _highest(applied)
+    unapplied = [gtid for gtid in _gtids(status[GTID_IO_POS]) if gtid.number > highest.get(gtid.domain, 0)]
+    # A promotion can leave a relay log behind, which the server will never apply.
+    if is_writable and not is_applying:
+        unapplied = []
+    received = _text(applied) + (f"+{_text(unapplied)}" if unapplied else "")
+    if len(received) > POSITION_MAX:
+        raise ValueError(f"the server's list of GTIDs has more than {POSITION_MAX} characters")
+    return ServerState(
+        received=received,
+        applied=_text(applied),
+        run=detail(started),
+        is_writable=is_writable,
+        source=detail(status[MASTER_HOST]),
+        is_following=status[SLAVE_IO_RUNNING] == "Yes",
+        link_error=_error(status, LAST_IO_ERRNO),
+        is_applying=is_applying,
+        error=_error(status, LAST_SQL_ERRNO),
+        is_semi_sync=semi_sync in ("1", "ON"),
+        is_waiting=waits == "ON",
+        unwaited=count,
+        is_durable=flush == DURABLE_FLUSH,
+    )
+
+
+def _error(status: list[str], column: int) -> str:
+    number, text = status[column : column + 2]
+    return "" if number in ("", "0") else detail(f"error {number}: {_QUOTED_DATA.sub('', text)}")
+
+
+DATABASE: Final = Database("mariadb", compare, distance, "transactions", command, parse)

@@ -1,0 +1,99 @@
+"""Redis's positions, and the query for them.
+
+A position is the id of a history and an offset in it, as in `8f3a:1400`. A promotion begins a new history,
+and the position then also has the point at which it left the previous one: `c07e:1500,8f3a:1400`. A restart
+can begin an unrelated history. A primary's pings advance the offset, too.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from aisexec.services.base.programs import Command
+from aisexec.services.failover.amf.positions.types import Database, Order, ServerState, detail, order_of
+
+QUERY: Final = "info server\ninfo replication\n"
+"""The client's input. Only Redis 7 and later take both sections in one command."""
+
+SCRIPT: Final = r"""
+config=$1
+[ -n "$config" ] || { config=/etc/redis.conf; [ -f $config ] || config=/etc/redis/redis.conf; }
+found=$(sed -n 's/^\s*requirepass\s*//p' "$config" 2>/dev/null)
+password=${found##*
+}
+[ -z "$password" ] || export REDISCLI_AUTH="$password"
+exec "$2" -s "$3"
+"""
+"""Runs the client with the password that the agent uses, which is the last one in the server's file."""
+
+NO_PRIMARY: Final = "no-such-master"
+"""The host from which the agent has a server replicate while there is no primary."""
+
+_POINT: Final = r"(\w{1,40}):([0-9]{1,20})"
+_POSITION: Final = re.compile(f"{_POINT}(?:,{_POINT})?", re.ASCII)
+_REFUSAL: Final = re.compile(r"^(?:AUTH failed|NOAUTH|NOPERM|ERR|BUSY|Could not connect)\b.*", re.MULTILINE)
+
+
+def compare(position: str, other: str) -> Order:
+    """Return how a position relates to another."""
+    lacks, other_lacks = distance(position, other), distance(other, position)
+    if lacks is None or other_lacks is None:
+        return Order.INCOMPARABLE
+    return order_of(has_all=not lacks, other_has_all=not other_lacks)
+
+
+def distance(position: str, goal: str) -> int | None:
+    """Return the bytes of a goal's replication stream that a position lacks, if they share a history."""
+    own, wanted = _offsets(position), _offsets(goal)
+    shared = [min(offset, own[history]) for history, offset in wanted.items() if history in own]
+    return max(wanted.values()) - max(shared) if shared else None
+
+
+def _offsets(position: str) -> dict[str, int]:
+    """Return how far a position has come in each history. The result is empty if it is malformed."""
+    if not (found := _POSITION.fullmatch(position)):
+        return {}
+    history, offset, previous, end = found.groups()
+    return ({previous: int(end)} if previous else {}) | {history: int(offset)}
+
+
+def command(variables: Mapping[str, str]) -> Command:
+    """Return the query, with the client, socket and password that the agent uses."""
+    config = variables.get("OCF_RESKEY_config", "")
+    client = variables.get("OCF_RESKEY_client_bin", "/usr/bin/redis-cli")
+    directory = variables.get("OCF_RESKEY_rundir", "/var/run/redis")
+    socket = variables.get("OCF_RESKEY_socket_name", "redis.sock")
+    argv = "/bin/sh", "-c", SCRIPT, "redis-position", config, client, f"{directory}/{socket}"
+    return Command(argv, {}, keeps=False, input=QUERY)
+
+
+def parse(output: str) -> ServerState:
+    """Read the output of the query. Raises ValueError."""
+    info = {name: value for name, _, value in (line.partition(":") for line in output.splitlines())}
+    try:
+        run, is_primary = info["run_id"], info["role"] == "master"
+        # Redis applies each command when it has arrived whole, so the rest of its input does not count.
+        position = f"{info['master_replid']}:{info['master_repl_offset']}"
+        if (first_own_byte := int(info["second_repl_offset"])) > 0:
+            position += f",{info['master_replid2']}:{first_own_byte - 1}"
+    except (KeyError, ValueError):
+        refusal = _REFUSAL.search(output)  # the client exits with 0 all the same
+        problem = refusal[0].strip() if refusal else "the server's answer is incomplete"
+        raise ValueError(detail(problem)) from None
+    if not _offsets(position):
+        raise ValueError(f"'{detail(position)}' is no position")
+    source = info.get("master_host", "")
+    return ServerState(
+        received=position,
+        applied=position,
+        run=detail(run),
+        is_writable=is_primary,
+        source="" if source == NO_PRIMARY else detail(source),
+        is_following=info.get("master_link_status") == "up",
+        is_applying=not is_primary,
+    )
+
+
+DATABASE: Final = Database("redis", compare, distance, "bytes", command, parse)
