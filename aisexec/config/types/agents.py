@@ -24,6 +24,8 @@ class KnownAgent(NamedTuple):
     """True if a replica may have unapplied writes until its post-demote action has ended."""
     elects_by_gtid: bool = False
     """True if the agent scores only the replica with the highest GTID, and only while none has a score."""
+    refusal: str = ""
+    """The exit reason of a promote action that refuses a switchover, because writes may be missing."""
     usual_scores: tuple[str, ...] = ()
     """The promotion score that the agent gives its primary, and the highest that it gives a replica."""
     provides_storage: bool = False
@@ -60,7 +62,7 @@ KNOWN_AGENTS: Final[Mapping[str, KnownAgent]] = {
     ),
     "mysql": KnownAgent(applies_in_post_demote=True),
     "pgsql": KnownAgent(takes_node_list=True, usual_scores=("1000", "100")),
-    "pgsqlms": KnownAgent(usual_scores=("1001", "1000")),
+    "pgsqlms": KnownAgent(refusal="Switchover has been canceled", usual_scores=("1001", "1000")),
     "Stateful": KnownAgent(usual_scores=("10", "5")),
     "drbd": KnownAgent(provides_storage=True, is_drbd=True),
     "controld": KnownAgent(provides_storage=True, fences_by_pacemaker=True),

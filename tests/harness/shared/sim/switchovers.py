@@ -33,6 +33,8 @@ class Database:
         """The node of each promote action that has ended."""
         self.proposed_at = []
         self.acknowledged = 0
+        self.refusal = ""
+        """The output of a refused promotion."""
         self.do(service, f"nodes {count} {options}", f"score {OLD} 10")
         self.rows = {node.name: 0 for node in world.agents}
         for node in world.agents:
@@ -89,7 +91,7 @@ class Database:
         if action == "promote":
             self.attempts.append(name)
             if is_behind and self.attempts.count(name) == 1:
-                return FAILED, ""
+                return FAILED, self.refusal
         was_primary = self.primary == name
         status, output = usual(component, action, env)
         kind = env.get(f"{META}notify_type"), env.get(f"{META}notify_operation")

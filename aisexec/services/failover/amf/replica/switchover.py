@@ -54,6 +54,10 @@ class Switchover:
         """True if the local replica is the old primary, and has not failed since."""
         self.has_failed = False
         """True if a promote action of the local replica has failed."""
+        self.is_refused = False
+        """True if the agent has failed the latest one because the replica may lack writes."""
+        self.old_primary = 0
+        """The demoted node, once this node has replaced it in the record."""
         self.attempt = Attempt.NONE
         self._replaced: Replaced | None = None
 
@@ -82,6 +86,8 @@ class Switchover:
         """Note the progress of a promotion. One that is no part of a switchover changes nothing."""
         if self.is_open and attempt is not self.attempt:
             self.attempt = attempt
+            if attempt is Attempt.ANNOUNCED:
+                self.is_refused = False  # an operator has overruled the agent
             if attempt is Attempt.FAILED:
                 self.has_failed = True
                 self.is_source = False
@@ -115,11 +121,12 @@ class Switchover:
     def saved(self) -> list[Any]:
         """The state of an open switchover, in JSON's types."""
         replaced = self._replaced and [*self._replaced[:2], sorted(self._replaced.current)]
-        return [self.is_source, self.has_failed, int(self.attempt), replaced]
+        flags = self.is_source, self.has_failed, self.is_refused
+        return [*flags, self.old_primary, int(self.attempt), replaced]
 
     def resume(self, saved: list[Any]) -> None:
         """Continue the switchover of the previous daemon."""
         self.is_open = True
-        self.is_source, self.has_failed, attempt, replaced = saved
+        self.is_source, self.has_failed, self.is_refused, self.old_primary, attempt, replaced = saved
         self.attempt = Attempt(attempt)
         self._replaced = replaced and Replaced(replaced[0], replaced[1], frozenset(replaced[2]))

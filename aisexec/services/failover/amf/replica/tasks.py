@@ -92,6 +92,8 @@ class ReplicaTasks:
         unit.keep_across_restart(replica)
         if problem := (yield from unit.agent.promote(replica, is_announced=is_announced)):
             unit.add_fault(replica, f"failed to be promoted: {problem}")
+            refusal = replica.known_agent.refusal
+            unit.switchover.is_refused = unit.switchover.is_open and bool(refusal) and refusal in problem
             unit.switchover.advance(Attempt.FAILED)
         else:
             unit.switchover.on_possible_success()

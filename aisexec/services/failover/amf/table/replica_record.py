@@ -89,6 +89,12 @@ class ReplicaRecord(NamedTuple):
         """
         return self._replace(version=self.version + 1, current=self.current - stale)
 
+    def handed_back(self, old_primary: int) -> ReplicaRecord:
+        """Return the next version, one step closer to a record in which only the old primary is current."""
+        if old_primary not in self.contenders:
+            return self._replace(version=self.version + 1, contenders=self.contenders | {old_primary})
+        return ReplicaRecord(self.version + 1, old_primary, frozenset({old_primary}), self.contenders)
+
     def with_primary_only(self, nodes: Set[int]) -> ReplicaRecord:
         """Return a later version, in which only the primary is current, and all `nodes` are contenders.
 

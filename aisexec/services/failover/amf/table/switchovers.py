@@ -15,7 +15,7 @@ from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
 
 
-def _roles(table: Table, group: Group) -> dict[int, SwitchoverRole]:
+def switchover_roles(table: Table, group: Group) -> dict[int, SwitchoverRole]:
     """Return the role of each member that reports one."""
     statuses = table.reported_statuses(group) if table.guards_replicas(group) else {}
     return {nodeid: status.switchover for nodeid, status in statuses.items() if status.switchover}
@@ -23,17 +23,17 @@ def _roles(table: Table, group: Group) -> dict[int, SwitchoverRole]:
 
 def is_in_switchover(table: Table, group: Group) -> bool:
     """Return True if some member knows of a switchover that has not ended."""
-    return bool(_roles(table, group))
+    return bool(switchover_roles(table, group))
 
 
 def is_source(table: Table, unit: Unit) -> bool:
     """Return True if a unit's replica was demoted cleanly, still runs, and has no successor yet."""
-    return _roles(table, table.cluster.groups[unit.group]).get(unit.nodeid) is SwitchoverRole.SOURCE
+    return switchover_roles(table, table.cluster.groups[unit.group]).get(unit.nodeid) is SwitchoverRole.SOURCE
 
 
 def awaits_successor(table: Table, group: Group) -> bool:
     """Return True if a successor is being promoted, or has yet to restore the replicas that it made stale."""
-    return SwitchoverRole.SUCCESSOR in _roles(table, group).values()
+    return SwitchoverRole.SUCCESSOR in switchover_roles(table, group).values()
 
 
 def has_other_primary(table: Table, group: Group, nodeid: int) -> bool:
@@ -47,7 +47,7 @@ def has_other_primary(table: Table, group: Group, nodeid: int) -> bool:
 
 def by_switchover(table: Table, group: Group, choice: Choice) -> Choice:
     """Let the old primary outrank all scores, and put the replicas last whose promotion has failed."""
-    roles = _roles(table, group)
+    roles = switchover_roles(table, group)
     if not roles or not choice.scores:
         return choice
     if awaits_successor(table, group):
@@ -67,7 +67,7 @@ def by_switchover(table: Table, group: Group, choice: Choice) -> Choice:
 
 def _interrupted_source(table: Table, group: Group) -> Unit | None:
     """Return the demoted primary, unless the service was only stopped. Then the scores choose as usual."""
-    for nodeid, role in sorted(_roles(table, group).items()):
+    for nodeid, role in sorted(switchover_roles(table, group).items()):
         had_successor = group.instances[0] in table.handovers or table.replica_record(group).primary != nodeid
         if role is SwitchoverRole.SOURCE and had_successor:
             return table.ties.units.get((group.number, nodeid))
