@@ -85,9 +85,9 @@ class Witness:
         if self.is_sound and self._judged_since < inf:
             self._demoted_at = self._server.node.now
 
-    def on_queried(self, began_at: float) -> None:
-        if began_at >= self._demoted_at and self._can_decide:
-            self._final_until = began_at
+    def on_queried(self) -> None:
+        if self._demoted_at < inf and self._can_decide:
+            self._final_until = self._demoted_at
 
     def on_promoted(self) -> None:
         server = self._server

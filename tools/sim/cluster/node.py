@@ -52,6 +52,7 @@ from aisexec_tools.sim.cluster.history import (
     Stored,
 )
 from aisexec_tools.sim.cluster.machine import SimulatedMachine
+from aisexec_tools.sim.cluster.position_queries import PositionQueries
 from aisexec_tools.sim.cluster.programs import SimulatedPrograms
 from aisexec_tools.sim.cluster.redis_agent import RedisAgent
 from aisexec_tools.sim.cluster.releases import (
@@ -154,6 +155,7 @@ class Node:
         """The servers of MariaDB and Redis, by their agent's name and its parameter `port`."""
         self.electing = ElectingAgent(self)
         self.redis = RedisAgent(self)
+        PositionQueries(self)
         self.disk = self._new_disk()
         self._watchdog = SimulatedWatchdog(lambda *timer: world.later(*timer), self._reset)
         self.has_watchdog = True

@@ -1,0 +1,102 @@
+"""The clients `mysql` and `redis-cli`, which answer the daemon's query for a server's position.
+
+The output has the real format, so the daemon's own parsers read it. A slow query returns what was true when
+it began.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec_tools.sim.cluster.database import Database, Node
+from aisexec_tools.sim.cluster.mariadb_server import CANNOT_CONNECT, MariaDb, gtids
+from aisexec_tools.sim.cluster.redis_server import Redis
+from aisexec_tools.sim.guard.processes import Process, Program
+
+EPOCH: Final = 1_800_000_000
+
+SLAVE_STATUS_COLUMNS: Final = 53
+
+LOCK_WAIT_TIMEOUT: Final = 1205
+"""The number that each error of the SQL thread has."""
+
+
+class PositionQueries:
+    """Finds the queries among the commands that a node's guard runs."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        kernel = node.guard.kernel
+        self._find_other, kernel.find_program = kernel.find_program, self._find_program
+
+    def _find_program(self, process: Process) -> Program | None:
+        is_query = "show slave status" in process.argv[-1] or "info replication" in process.input
+        return self._answer if is_query else self._find_other(process)
+
+    def _answer(self, process: Process) -> None:
+        servers = (server for server in self._node.databases.values() if server.runs)
+        server = next((server for server in servers if process.component.endswith(server.component)), None)
+        if server is None:
+            process.exit(1, "Could not connect: No such file or directory")
+            return
+        server.queries += 1
+        if server.query_error:
+            # redis-cli exits with 0 after an error.
+            status, prefix = (0, "ERR") if isinstance(server, Redis) else (1, "ERROR 1040 (08004):")
+            process.finish(server.query_time, status, f"{prefix} {server.query_error}\n")
+            return
+        server.catch_up()
+        if not server.query_time:
+            server.witness.on_queried()
+        process.finish(server.query_time, 0, output_of(server))
+
+
+def output_of(server: Database) -> str:
+    if isinstance(server, Redis):
+        return _info(server)
+    assert isinstance(server, MariaDb)
+    rows: list[list[object]] = [
+        ["settings", int(not server.is_writable), int(server.is_semi_sync), server.flush_setting],
+        ["rpl_semi_sync_master_no_tx", server.unwaited],
+        ["rpl_semi_sync_master_status", "ON" if server.waits else "OFF"],
+        # A real start takes more than a second, so no two runs have the same time.
+        ["uptime", EPOCH + int(server.started_at) + server.starts],
+        *([_slave_status(server)] if server.source else []),
+        ["position", gtids(server.rows, by_server=True), _slave_position(server), "end"],
+    ]
+    return "".join("\t".join(map(str, row)) + "\n" for row in rows)
+
+
+def _slave_position(server: MariaDb) -> str:
+    return gtids(row for row in server.rows if row in server.witness.copies)
+
+
+def _slave_status(server: MariaDb) -> list[object]:
+    io_state = "Yes" if server.is_connected else "Connecting" if server.io_runs else "No"
+    io_errors = {0: "", CANNOT_CONNECT: "error reconnecting to master"}
+    columns = {
+        1: server.source,
+        10: io_state,
+        11: "Yes" if server.sql_runs else "No",
+        34: server.io_error,
+        35: io_errors.get(server.io_error, "Got fatal error 1236 from master when reading data"),
+        36: LOCK_WAIT_TIMEOUT * bool(server.sql_error),
+        37: server.sql_error,
+        42: "Current_Pos",
+        43: gtids(server.received) if server.relay_log or server.io_runs else "",
+    }
+    return [columns.get(place, "") for place in range(SLAVE_STATUS_COLUMNS)]
+
+
+def _info(server: Redis) -> str:
+    link = {"master_host": server.source, "master_link_status": "up" if server.is_connected else "down"}
+    fields = {
+        "run_id": f"{server.node.nodeid:08x}{server.starts:032x}",
+        "role": "master" if server.is_writable else "slave",
+        **({} if server.is_writable else link),
+        "master_replid": server.history,
+        "master_replid2": server.previous_history or "0" * 40,
+        "master_repl_offset": server.offset,
+        "second_repl_offset": server.previous_end,
+    }
+    return "# Replication\r\n" + "".join(f"{name}:{value}\r\n" for name, value in fields.items())
