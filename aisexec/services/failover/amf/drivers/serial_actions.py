@@ -18,6 +18,8 @@ from aisexec.services.failover.amf.limits import AGENT_ACTIONS_MAX
 _FOR_RUNNING_RESOURCES: Final = ("monitor", "notify")
 """The actions that are dropped from a resource's queue when the resource has stopped."""
 
+_CHANGING: Final = ("promote", "demote", "notify")
+
 INTERRUPTIBLE_PREFIX: Final = f"{NODE_CHECK_PREFIX}repeated action of "
 """An action that runs under this prefix and its component's name gives way to all others but monitors.
 
@@ -30,6 +32,7 @@ INTERRUPT_TIMEOUT: Final = 1.0
 
 class _Request(NamedTuple):
     number: int
+    resource: str
     action: str
     send: Callable[[], None]
     interruptible_as: str = ""
@@ -48,6 +51,8 @@ class SerialActions:
         """Maps the number of each request that the guard is executing to the queue that the request heads."""
         self.on_action: Callable[[str], None] = lambda resource: None
         """Gets the component's name before an agent's action is sent or queued."""
+        self.on_changed: Callable[[str], None] = lambda resource: None
+        """Gets the component's name after an action that may have changed a running resource."""
 
     def is_acting(self, resource: str) -> bool:
         """Return True if the guard is executing an action of the OCF resource with this component name."""
@@ -71,19 +76,20 @@ class SerialActions:
             self._dispatch(Ran(number, 1, False, "too many actions are waiting"))
         else:
             name = component if component.startswith(INTERRUPTIBLE_PREFIX) else ""
-            self._submit(queue, _Request(number, action, send, name))
+            self._submit(queue, _Request(number, resource, action, send, name))
 
     def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
         """Stop a component. The stop of an OCF resource waits for the resource's earlier actions."""
         send = partial(self._programs.stop, number, component, timeout, asked=asked)
         if component in self._queues:
-            self._submit(self._queues[component], _Request(number, "stop", send))
+            self._submit(self._queues[component], _Request(number, component, "stop", send))
         else:
             send()
 
     def on_event(self, event: ProgramEvent) -> None:
         """Dispatch an event from the guard. If it ends an action, send the next action of that resource."""
         skipped = []
+        finished = None
         if isinstance(event, Ran | Stopped) and event.number in self._executing:
             queue = self._executing.pop(event.number)
             finished = queue.popleft()
@@ -97,6 +103,8 @@ class SerialActions:
             if queue:
                 self._send_first(queue)
         self._dispatch(event)
+        if finished is not None and finished.action in _CHANGING:
+            self.on_changed(finished.resource)
         for one in skipped:
             self._dispatch(Ran(one.number, ocf.NOT_RUNNING, False, ""))
 

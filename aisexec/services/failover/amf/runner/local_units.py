@@ -93,6 +93,7 @@ class LocalUnits:
         dispatcher = Dispatcher(context, self._on_progress)
         self._recorder = ActionRecorder(context, history, self._find)
         self.actions = SerialActions(self._recorder, dispatcher.dispatch)
+        self.actions.on_changed = self._on_resource_changed
         notifier = AgentNotifier(dispatcher, reports, table)
         registry = Registry(context)
         slots = Slots(context, self._on_progress)
@@ -563,6 +564,10 @@ class LocalUnits:
 
     def _on_availability(self, unit: LocalUnit) -> None:
         self.reconcile([other.config.number for other in unit.dependents])
+
+    def _on_resource_changed(self, name: str) -> None:
+        if (found := self._find(name)) is not None:
+            found[0].position.on_action_ended()
 
     def _on_progress(self) -> None:
         self._reconcile_removed()

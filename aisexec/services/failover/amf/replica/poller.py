@@ -1,0 +1,215 @@
+"""Asks the local replica's server for its position, at intervals and on demand.
+
+One query runs at a time. The guard runs it under a name of its own and without a lease, so it neither waits
+for an agent's action nor delays one. Its failure only makes the position unknown.
+"""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from aisexec.config.types.cluster import Component
+from aisexec.services.base.deadlines import Deadlines
+from aisexec.services.base.programs import NODE_CHECK_PREFIX, Ran, describe_failure
+from aisexec.services.failover.amf.drivers.dispatcher import Task
+from aisexec.services.failover.amf.drivers.secrets import secrets_of
+from aisexec.services.failover.amf.positions import Database, ServerState, database_of
+from aisexec.services.failover.amf.positions.types import detail
+from aisexec_guard.protocol import NOT_SHOWN
+
+if TYPE_CHECKING:
+    from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+
+QUERY_PREFIX: Final = f"{NODE_CHECK_PREFIX}position of "
+"""The guard runs a query under this prefix and the replica's name, and so holds nothing for it."""
+
+QUERY_INTERVAL: Final = 2.0
+FIRST_INTERVAL: Final = 0.25
+"""The interval after an agent's action, whose effect may take a moment. It doubles up to QUERY_INTERVAL."""
+
+ANSWER_TIME: Final = 10.0
+"""The seconds after which a query counts as hung. Redis's agent pauses all clients for 2 s at a time."""
+
+HUNG_REPLY_DELAY: Final = 1.0
+"""The seconds after which a request for a new query fails, while the previous query hangs."""
+
+KILL_TIME_MAX: Final = 320.0
+"""The guard kills a hung query after ANSWER_TIME, and each further one after twice as long, up to this.
+
+A blocked server keeps the connection of a killed client, so frequent queries would use up its connections.
+"""
+
+
+class Answer(NamedTuple):
+    """The result of a query."""
+
+    state: ServerState | None = None
+    """None if the position is unknown."""
+    began_at: float = -inf
+    """When the query began. The state is at least that new."""
+    problem: str = ""
+    """Why the query has failed. It is empty if the server has not been asked since its start."""
+
+
+class Poller:
+    """Keeps the latest answer of a unit's replica. Calls `Neighbours.on_position` with each new one."""
+
+    def __init__(self, unit: LocalUnit) -> None:
+        self._unit = unit
+        self._context = unit.env.host.context
+        self._dispatcher = unit.env.host.dispatcher
+        self._next_query = Deadlines[None](self._context, lambda _: self._begin())
+        self.answer = Answer()
+        self._polled: Component | None = None
+        """The replica, from the end of its start to the end of its stop."""
+        self._request = 0
+        """The number of the running query, or 0."""
+        self._hang_timer = 0
+        self._began_at = -inf
+        self._is_hung = False
+        self._is_repetition = False
+        self._is_wanted_again = False
+        self._interval = FIRST_INTERVAL
+        self._kill_time = ANSWER_TIME
+        self._awaiting_next: list[int] = []
+        """The requests of the tasks that need a query which has not begun yet."""
+        self._awaiting_running: list[int] = []
+
+    @property
+    def database(self) -> Database | None:
+        """The replica's database, or None if the unit has no replica with positions."""
+        replica = self._unit.replica
+        return None if replica is None else database_of(replica)
+
+    @property
+    def state(self) -> ServerState | None:
+        """The server's latest state, or None if that is unknown."""
+        return self.answer.state
+
+    def update(self) -> None:
+        """Begin or end the polling, as the replica has started or stopped."""
+        unit = self._unit
+        replica = unit.replica
+        if replica is None or replica.name not in unit.running or unit.is_starting(replica):
+            self.reset()
+        elif database_of(replica) is not None:
+            was_polling, self._polled = self._polled is not None, replica
+            if not was_polling:
+                self._interval, self._kill_time = FIRST_INTERVAL, ANSWER_TIME
+                self._begin()
+
+    def reset(self) -> None:
+        """Forget the position, and ignore a running query."""
+        if self._polled is not None:
+            self._polled = None
+            self._next_query.cancel(None)
+            self._end_request()
+            self._awaiting_running += self._awaiting_next
+            self._awaiting_next = []
+            self._publish(Answer())
+
+    def refresh(self) -> None:
+        """Have a query begin now, or after the running one. An answer that is no older than now follows."""
+        if self._polled is None:
+            self.update()
+        elif not self._request:
+            self._begin()
+        else:
+            self._is_wanted_again = True
+            if self._is_hung and not self._hang_timer:
+                self._hang_timer = self._dispatcher.call_later(self._on_hung, HUNG_REPLY_DELAY)
+
+    def fresh(self) -> Task:
+        """Return the `Answer` of a query that begins no earlier than now. This is for the unit's task."""
+        self.update()
+        if self._polled is not None:
+            self._awaiting_next.append(self._unit.env.waiter.expect())
+            self.refresh()
+            yield
+        return self.answer
+
+    def on_action_ended(self) -> None:
+        """Query at once and then a few times in short intervals, because the agent has changed the server."""
+        if self._polled is not None:
+            self._interval = FIRST_INTERVAL
+            self.refresh()
+
+    def _begin(self, *, is_repetition: bool = False) -> None:
+        replica = self._polled
+        assert replica is not None
+        assert not self._request, "one query runs at a time"
+        database = database_of(replica)
+        assert database is not None
+        self._next_query.cancel(None)
+        self._began_at = self._context.now
+        self._is_repetition = is_repetition
+        self._is_wanted_again = False
+        self._awaiting_running += self._awaiting_next
+        self._awaiting_next = []
+        self._request = self._dispatcher.register(self._on_result)
+        self._hang_timer = self._dispatcher.call_later(self._on_hung, ANSWER_TIME)
+        command = database.command(dict(replica.env))._replace(leased=False)
+        self._unit.env.host.programs.run(self._request, QUERY_PREFIX + replica.name, command, self._kill_time)
+
+    def _end_request(self) -> None:
+        self._dispatcher.cancel(self._request)
+        self._dispatcher.cancel(self._hang_timer)
+        self._request = self._hang_timer = 0
+        self._is_hung = False
+
+    def _on_hung(self, event: object) -> None:
+        self._hang_timer = 0
+        self._is_hung = True
+        self._fail_all()
+
+    def _fail_all(self) -> None:
+        """Answer those who wait for the next query too, which would only hang as well."""
+        self._awaiting_running += self._awaiting_next
+        self._awaiting_next = []
+        self._publish(Answer(None, self._context.now, f"the server has not answered in {ANSWER_TIME:g} s"))
+
+    def _on_result(self, result: Ran) -> None:
+        was_hung = self._is_hung
+        self._end_request()
+        self._kill_time = min(2 * self._kill_time, KILL_TIME_MAX) if result.timed_out else ANSWER_TIME
+        if was_hung:  # whatever the server has said is outdated
+            self._begin()
+            return
+        if result.timed_out:  # the guard's timer was ahead of the daemon's
+            self._next_query.set(0.0, None)
+            self._fail_all()
+            return
+        answer = self._read(result)
+        if answer.problem and not (self._is_repetition or self.answer.problem):
+            self._begin(is_repetition=True)  # both agents cut all connections in a demotion
+            return
+        delay = 0.0 if self._is_wanted_again else self._began_at + self._interval - self._context.now
+        self._interval = min(2 * self._interval, QUERY_INTERVAL)
+        self._next_query.set(max(delay, 0.0), None)
+        self._publish(answer)
+
+    def _read(self, result: Ran) -> Answer:
+        replica = self._polled
+        assert replica is not None
+        database = database_of(replica)
+        assert database is not None
+        if result.status:
+            problem = f"the query {describe_failure(result)}"
+        else:
+            try:
+                return Answer(database.parse(result.output), self._began_at)
+            except ValueError as error:
+                problem = str(error)
+        for secret in secrets_of([replica]):
+            problem = problem.replace(secret, NOT_SHOWN)
+        return Answer(None, self._began_at, detail(problem))
+
+    def _publish(self, answer: Answer) -> None:
+        self.answer = answer
+        for number in self._awaiting_running:
+            self._dispatcher.set_timeout(number, 0.0)
+        self._awaiting_running = []
+        if not self._unit.records.is_removed:  # the table does not have such a unit
+            for notify in self._unit.neighbours.on_position:
+                notify(self._unit)
