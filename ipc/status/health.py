@@ -180,7 +180,7 @@ class ServiceHealth(_Advised):
     may_lose_data: bool = False
     """True if following `next_step` can lose data. Its text says so, too."""
     since: float | None = None
-    """The Unix time when it became active, failed or was lost from sight, or None if that is unknown."""
+    """The Unix time when its state began, or None if that is unknown."""
     active: tuple[str, ...] = ()
     """The members on which it runs, as their guards report. Absent nodes are never listed."""
     standby: tuple[str, ...] = ()

@@ -190,7 +190,7 @@ class Amf(Service):
             context, status, send, takeover, self.health, self._dlm_fencing, history, local.with_defaults
         )
         self._notifications = Notifications(context, publisher, history)
-        self._outages = Outages(context, status)
+        self._outages = Outages(context, status, self.health.state_times)
 
         self._router = Router(
             context=context,

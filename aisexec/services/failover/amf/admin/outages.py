@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.health.service_stopped import is_stopped_on_purpose
+from aisexec.services.failover.amf.health.state_times import StateTimes
 from aisexec.services.failover.amf.messages import AmfMessage, Hello, UnitReport
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Presence
@@ -15,7 +16,8 @@ from aisexec_ipc.layouts.amf import Presence
 class Outages:
     """The outage durations that this node has observed, except for services that an operator has stopped."""
 
-    def __init__(self, context: Context, status: NodeStatus) -> None:
+    def __init__(self, context: Context, status: NodeStatus, state_times: StateTimes) -> None:
+        self._state_times = state_times
         self._status = status
         self._context = context
         self._since: dict[int, float] = {}
@@ -34,6 +36,7 @@ class Outages:
         status = self._status
         names = {instance.name for instance in status.table.cluster.instances}
         status.down_since = {name: time for name, time in status.down_since.items() if name in names}
+        self._state_times.on_reload(status.table.cluster.instances)
 
     def update(
         self, message: AmfMessage, time: int, changed_units: Iterable[int], scheduled_groups: Iterable[int]
@@ -67,6 +70,7 @@ class Outages:
         for number in (number for group in groups for number in table.cluster.groups[group].instances):
             instance = table.cluster.instances[number]
             works = any(_works(table, unit) for unit in table.actives(number))
+            self._state_times.on_changed(instance, time, ends_outage=works and instance.name in down_since)
             if works or is_stopped_on_purpose(table, instance):
                 down_since.pop(instance.name, None)
             else:

@@ -1,4 +1,4 @@
-"""Collects what this node knows into a `View`, and applies the health model to it. It changes nothing."""
+"""Collects what this node knows into a `View`, and applies the health model to it."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ from aisexec.services.failover.amf.health.nodes import node_health
 from aisexec.services.failover.amf.health.notices import notice_problems, notice_warnings
 from aisexec.services.failover.amf.health.pending import pending_work
 from aisexec.services.failover.amf.health.problems import problems, stuck_members
-from aisexec.services.failover.amf.health.service import service_health
 from aisexec.services.failover.amf.health.stall import stall_notices
 from aisexec.services.failover.amf.health.state_disks import disk_problems
+from aisexec.services.failover.amf.health.state_times import StateTimes
 from aisexec.services.failover.amf.health.view import Absence, Here, View
 from aisexec.services.failover.amf.health.waits import removed_in_maintenance
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
@@ -72,6 +72,7 @@ class Observer:
         self._disks = disks
         self._history = history
         self.notices = notices
+        self.state_times = StateTimes(context, self.view)
         self.loading_members: Callable[[], Set[int]] = frozenset
         """Returns the members that are about to use the cluster's files. The distribution service sets it."""
         self.is_ring_lost = False
@@ -91,7 +92,7 @@ class Observer:
         stalls = tuple(stall_notices(view))
         disks = disk_problems(self._disks.faults, view.names)
         services = tuple(
-            replace(service_health(view, instance), attributes=attributes.of(instance))
+            replace(self.state_times.health(view, instance), attributes=attributes.of(instance))
             for instance in instances
         )
         groups = (view.table.cluster.groups[instance.group] for instance in instances)
