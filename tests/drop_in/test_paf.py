@@ -187,6 +187,35 @@ def test_move_over_a_stalled_link_goes_back_and_loses_nothing() -> None:
         assert paf.writer.ask("select count(*) from numbers") == "100\n"
 
 
+def test_refused_move_waits_for_an_old_primary_that_cannot_take_the_service() -> None:
+    with paf_cluster("aa", is_synchronous=False) as paf:
+        cluster = paf.cluster
+        cluster.start()
+        paf.wait_for_standbys()
+        old = paf.primary
+        (new,) = (node for node in cluster.nodes.values() if node is not old)
+        assert paf.writer.ask("create table numbers (n int)") is not None
+        link = cluster.faults[new.nodeid]
+        link.stalled_port = 5432
+        link.apply()
+        assert paf.writer.ask("insert into numbers select generate_series(-100, -1)") is not None
+
+        aisctl = [sys.executable, "-m", "aisexec_tools.aisctl"]
+        amf = [sys.executable, "-m", "aisexec_tools.amf.command"]
+        old.run([*aisctl, "service", "move", "db", f"node{new.nodeid}", "--no-wait"], TIMEOUT)
+        new.log.wait_for("Switchover has been canceled", 2 * TIMEOUT)
+        old.run([*amf, "lock", f"db/node{old.nodeid}", "--no-wait"], TIMEOUT)
+
+        def status() -> str:
+            return " ".join(new.popen([*aisctl, "status"]).communicate(timeout=TIMEOUT)[0].split())
+
+        wait_until(lambda: f"because node{old.nodeid} may have newer data" in status(), TIMEOUT, status)
+        link.clear()
+        old.run([*amf, "unlock", f"db/node{old.nodeid}"], TIMEOUT)
+        wait_until(lambda: paf.writer.ask("select count(*) from numbers") == "100\n", TIMEOUT, paf.logs)
+        assert paf.primary is old
+
+
 def test_paf_switches_over_fails_over_and_loses_nothing(paf: Paf) -> None:
     cluster = paf.cluster
     cluster.start()
