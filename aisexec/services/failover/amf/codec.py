@@ -63,6 +63,7 @@ from aisexec.services.failover.amf.messages import (
     NotifyAgents,
     OldGuardMounts,
     PositionQueried,
+    PositionReport,
     QueryPositions,
     ReleaseNode,
     ReleaseUnit,
@@ -87,6 +88,7 @@ from aisexec.services.failover.amf.messages import (
     WaitReport,
 )
 from aisexec.services.failover.amf.names import EntityRef
+from aisexec.services.failover.amf.positions.types import POSITION_MAX
 from aisexec.services.ledger.decision import Claim
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 
@@ -117,6 +119,7 @@ class Kind(IntEnum):
     NODE_DISKS = 82
     CHECKSUM = 90
     RELOAD_POSITION = 91
+    POSITION = 92
     QUERY_POSITIONS = 100
     POSITION_QUERIED = 101
     TARGET_LEVEL = 102
@@ -187,6 +190,10 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], Slots]]] = {
     WaitReport: lambda m: Slots(Function.CONTINUE, m.ring, Kind.WAITS, payload=_pack_waits(m)),
     ReloadApplied: lambda m: Slots(Function.CONTINUE, detail=Kind.RELOAD_APPLIED),
     ReloadPosition: lambda m: Slots(Function.CONTINUE, m.ring, Kind.RELOAD_POSITION, m.checksum),
+    # Unlike a `NamedReport`, this counts as `Continue` if it reaches a joining member with 1.13.0.
+    PositionReport: lambda m: Slots(
+        Function.CONTINUE, detail=Kind.POSITION, payload=named_fields.pack(m, POSITION_MAX)
+    ),
     FitnessReport: lambda m: _fitness_fields(m.unit, m.fitness),
     NodeIdle: lambda m: Slots(Function.CLEAN, m.ring, payload=pack_text(m.reason)),
     NodeLeaving: lambda m: Slots(Function.CLEAN, m.ring, _LEAVING, payload=pack_text(m.reason)),
@@ -536,6 +543,7 @@ _KIND_DECODERS: Final[Mapping[int, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Kind.MOUNT_SOURCES: _unpack_sources,
     Kind.NODE_DISKS: _unpack_node_disks,
     Kind.CHECKSUM: lambda op, _: TableChecksum(op.unit, op.number, op.instance),
+    Kind.POSITION: lambda _, payload: named_fields.unpack(PositionReport, bytes(payload), POSITION_MAX),
     Kind.RELOAD_POSITION: lambda op, _: ReloadPosition(op.number, op.unit),
 }
 

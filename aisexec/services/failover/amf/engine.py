@@ -171,6 +171,7 @@ class Amf(Service):
             self._supervisor.leftover_tracker.note,
             lambda: self._attributes.save(),
             lambda: self._attributes.acknowledge(),
+            self.settle,
         )
         self._old_guards = OldGuards(status, local)
         self._failback = FailbackTimers(context, status, send)

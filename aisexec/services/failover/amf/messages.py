@@ -14,6 +14,7 @@ from typing import Final
 from aisexec.config.types.mount_units import MountKind
 from aisexec.config.types.resources import ResourceKey
 from aisexec.services.failover.amf.names import EntityRef
+from aisexec.services.failover.amf.positions import ServerState
 from aisexec_ipc.layout import I64, U8, U32, U64
 from aisexec_ipc.layouts.amf import Operation, Presence
 from aisexec_ipc.structure import NamedTuple  # its classes take a third of the memory
@@ -592,6 +593,32 @@ class ReplicaReport(NamedTuple):
     records: tuple[RecordStatus, ...]
 
 
+class PositionReport(NamedTuple):
+    """The latest query of the sender's replica. It needs LEVEL_2_0_0, and table/positions.py reads it."""
+
+    ring: U64
+    unit: U32
+    state: tuple[ServerState, ...] = ()
+    """The server's answer. The tuple is empty if the position is unknown."""
+    problem: str = ""
+    """Why the query has failed. It is empty if the server is stopped, or has not been asked yet."""
+    is_final: bool = False
+    """True if the query began in `round`, while the sender knew of no primary."""
+    round: U32 = 0
+    is_joining: bool = False
+    """True if the query began so soon after a change of roles that the server may still be adapting."""
+    primary: U32 = 0
+    """The node of the primary to which the next three fields refer, or 0."""
+    lag: U32 = 0
+    """The age in seconds of the primary's oldest report that the replica has not received."""
+    apply_lag: U32 = 0
+    """The same for what the replica has not applied."""
+    is_behind: bool = False
+    """True if `lag` has reached the limit at which a replica is stale."""
+    diverged: tuple[U32, ...] = ()
+    """In a primary's report, the nodes whose stale replicas have writes that it lacks."""
+
+
 class Shortfall(IntEnum):
     """The most serious reason why a node is unfit for a service. Higher values are worse."""
 
@@ -722,7 +749,7 @@ AmfMessage = (
     | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | LeftoversStopped | UnitReport
     | AdminCommand | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified
     | TableChecksum | LeftoverReport | WaitReport | MountSources | NodeDisks
-    | ReplicaReport | StrayReport | ReloadPosition
+    | ReplicaReport | PositionReport | StrayReport | ReloadPosition
     | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | DiskClaims | OldGuardMounts
     | QueryPositions | PositionQueried | TargetLevel | MoveOverdue
     | ShutdownAnnounced | ServicesStopped

@@ -142,4 +142,7 @@ def _mark_inactive(table: Table, unit: int, instance: int, assignment: Assignmen
             table.recovering.add(unit)
         others = table.assignments[instance].items()
         is_replica = table.cluster.units[unit].replica is not None  # the others may be owed a notification
+        if is_replica:
+            group = table.cluster.units[unit].group
+            table.position_rounds[group] = table.position_rounds.get(group, 0) + 1
         table.dirty_units.update(other for other, has in others if has.may_be_active or is_replica)

@@ -22,6 +22,7 @@ from aisexec.services.failover.amf.messages import (
     NodeLeaving,
     NodeRunning,
     NodeStopping,
+    PositionReport,
     ReleaseNode,
     ReleaseUnit,
     ReloadApplied,
@@ -31,7 +32,7 @@ from aisexec.services.failover.amf.messages import (
     ShutdownAnnounced,
     UnitReport,
 )
-from aisexec.services.failover.amf.table import data_updates, updates
+from aisexec.services.failover.amf.table import data_updates, positions, updates
 from aisexec.services.failover.amf.table.assignments import (
     release,
     require_confirmations_again,
@@ -50,7 +51,7 @@ RESTARTED: Final = "node restarted"
 
 _RingMessage = (
     Go | Keep | NodeIdle | NodeLeaving | NodeRunning | NodeStopping | ReleaseNode | ReleaseUnit
-    | ReplicaReport | ShutdownAnnounced
+    | PositionReport | ReplicaReport | ShutdownAnnounced
 )  # fmt: skip
 """The messages that count only in the ring for which they were sent."""
 
@@ -121,6 +122,8 @@ def _on_ring_message(table: Table, ring: Ring, sender: int, message: _RingMessag
         case ReleaseUnit() if (unit := table.cluster.units[message.unit]).nodeid not in table.present:
             release(table, unit, time, "node lost")
             table.mark_group(unit.group)
+        case PositionReport() if sender in table.present:
+            positions.on_report(table, message, sender)
         case ReplicaReport() if sender in table.present:
             table.replica_reports[sender] = message
             for group in table.cluster.groups:
@@ -193,6 +196,8 @@ def on_new_ring(table: Table, *, all_report: bool) -> None:
     table.shutdowns = {}
     table.newcomers = frozenset()
     table.replica_reports.clear()
+    table.positions.clear()
+    table.position_rounds.clear()
     restart_checksum(table)
     updates.lift_retention(table)
     if all_report:

@@ -12,7 +12,14 @@ from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
 from aisexec.services.base.messages import PROTOCOL_LEVEL
-from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport, TroubleReport
+from aisexec.services.failover.amf.messages import (
+    FIT,
+    Fitness,
+    PositionReport,
+    RecordStatus,
+    ReplicaReport,
+    TroubleReport,
+)
 from aisexec.services.failover.amf.names import in_words, resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
 from aisexec.services.failover.amf.table.data_sets import DataSet, Match, describe, match_records
@@ -128,6 +135,10 @@ class Table:
 
     Snapshots omit these, because members report again in each ring.
     """
+    positions: dict[int, PositionReport] = field(default_factory=dict)
+    """Each unit's latest report in this ring. A node sends it before its `ReplicaReport`."""
+    position_rounds: dict[int, int] = field(default_factory=dict)
+    """For each group with replicas, how often a unit has ceased to be possibly active in this ring."""
     fitness: dict[int, Fitness] = field(default_factory=dict)
     """The latest fitness that each unit's node has reported. It has only groups that `heeds_checks`."""
     rechecking: set[int] = field(default_factory=set)

@@ -50,6 +50,7 @@ from aisexec.services.failover.amf.messages import (
     NotifyAgents,
     OldGuardMounts,
     PositionQueried,
+    PositionReport,
     QueryPositions,
     RecordStatus,
     ReleaseNode,
@@ -78,6 +79,7 @@ from aisexec.services.failover.amf.messages import (
     WaitReport,
 )
 from aisexec.services.failover.amf.names import EntityRef
+from aisexec.services.failover.amf.positions import ServerState
 from aisexec.services.failover.amf.table.snapshot import restore, snapshot
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.ledger.decision import Claim
@@ -220,6 +222,7 @@ WITH_ENTRIES = [
     LeftoverReport(8, (), (1, 2**64 - 1)),
     WaitReport(8, ((3, Wait(WaitReason.LEFTOVER, 2, "büro", "/dev/sdb")),)),
 ]
+WITH_ENTRIES += [PositionReport(8, 1, (ServerState("0-1-5," * 150, "0-1-4", unwaited=3),), diverged=(2,))]
 NEW_MESSAGES += WITH_ENTRIES
 
 

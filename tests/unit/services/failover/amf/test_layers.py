@@ -7,13 +7,14 @@ from tests.harness.shared.unit.amf_imports import PREFIX, ROOT, imported_names
 
 SOURCES = sorted(ROOT.rglob("*.py"))
 
-BASE = {"model", "names", "limits", "messages"}
+BASE = {"model", "names", "limits", "messages", "positions"}
 MAY_IMPORT = {
     "__init__": set(),
     "model": set(),
     "limits": set(),
     "names": {"model"},
-    "messages": {"names"},
+    "positions": set(),
+    "messages": {"names", "positions"},
     "table": BASE,
     "header": {"limits"},
     "named_fields": {"names"},

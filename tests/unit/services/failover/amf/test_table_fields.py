@@ -7,6 +7,7 @@ from dataclasses import fields
 import pytest
 
 from aisexec.services.base.messages import PROTOCOL_LEVEL
+from aisexec.services.failover.amf.messages import PositionReport
 from aisexec.services.failover.amf.table import events
 from aisexec.services.failover.amf.table.reload import migrate
 from aisexec.services.failover.amf.table.snapshot import restore, snapshot
@@ -55,6 +56,7 @@ def samples():
     found, blank = {}, None
     wanted = {name for name, effects in DECLARED.items() if "derived" not in effects}
     wanted -= {"findings", "start_failures", "recovering", "shutdowns"}  # the recorded release lacks these
+    wanted -= {"positions"}
     for trace in traces().values():
         for table in tables(trace):
             blank = blank if blank and blank.cluster is table.cluster else Table(table.cluster)
@@ -73,6 +75,8 @@ def samples():
             found["recovering"].recovering = {0}
             found["shutdowns"] = copied(found["troubles"])
             found["shutdowns"].shutdowns = {1: True}
+            found["positions"] = copied(found["troubles"])
+            found["positions"].positions = {0: PositionReport(8, 0)}
             return found
     raise AssertionError(f"no recorded input changes {wanted - found.keys()}")
 

@@ -1,0 +1,139 @@
+"""Says what the reported positions show to be wrong with a primary or its replicas, and what to do."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.positions import MARIADB, database_of
+from aisexec.services.failover.amf.table.positions import (
+    follows,
+    primary_of,
+    report_of,
+    reported,
+    uses_positions,
+)
+from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Step, act, aisctl, configure
+
+HOOK: Final = 'on_active = mariadb -e "set global innodb_flush_log_at_trx_commit = 3"'
+"""The line of the manual's recipe that makes a MariaDB primary write each commit to its disk."""
+
+
+class Cause(NamedTuple):
+    """What is wrong with one server. The text follows "On NODE,"."""
+
+    text: str = ""
+    advice: Advice = NO_ADVICE
+    is_passing: bool = False
+    """True if this is an ordinary stage after a start or a promotion."""
+
+
+NO_CAUSE: Final = Cause()
+
+
+def following_problem(table: Table, unit: Unit) -> str:
+    """Return why a replica does not keep up with the primary, or may not, or else ""."""
+    return replica_cause(table, unit).text
+
+
+def replica_cause(table: Table, unit: Unit) -> Cause:
+    """Return what is wrong with a member's replica beside a primary."""
+    group = table.cluster.groups[unit.group]
+    primary = primary_of(table, group) if uses_positions(table, group) else None
+    if primary is None or primary.number == unit.number or unit.nodeid not in table.present:
+        return NO_CAUSE
+    report = report_of(table, unit)
+    state = reported(table, unit)
+    if report is None or state is None:
+        return _unknown_position(table, unit)
+    of_primary = report_of(table, primary)
+    if of_primary is not None and unit.nodeid in of_primary.diverged and _is_mariadb(unit):
+        rebuild = "save the writes that only the replica has, and replace its data by a copy of the primary's"
+        text = f"its replica has diverged: it has writes that the primary on {primary.label} lacks"
+        return Cause(text, _fix(unit, rebuild))
+    has_work = state.is_following or state.applied != state.received
+    if _is_mariadb(unit) and has_work and not state.is_applying:
+        # With GTIDs, a restart of the server or of both threads discards the relay log.
+        resume = "remove the cause, and run `START SLAVE SQL_THREAD` in MariaDB"
+        text = f"its replica has stopped applying writes{_in_brackets(state.error)}"
+        return Cause(text, _fix(unit, resume), report.is_joining)
+    if not follows(table, unit):
+        text = f"its replica does not follow the primary on {primary.label}{_in_brackets(state.link_error)}"
+        advice = Advice.of(_check_link(unit, primary), _restart(group, unit))
+        return Cause(text, advice, report.is_joining or report.primary != primary.nodeid)
+    if report.is_behind:
+        text = f"its replica lacks writes that the primary on {primary.label} had {report.lag} s ago"
+        return Cause(text, Advice.of(_check_link(unit, primary)))
+    return NO_CAUSE
+
+
+def primary_cause(table: Table, unit: Unit) -> Cause:
+    """Return what is wrong with a primary's server."""
+    group = table.cluster.groups[unit.group]
+    if not uses_positions(table, group) or primary_of(table, group) is not unit:
+        return NO_CAUSE
+    state = reported(table, unit)
+    if state is None:
+        return _unknown_position(table, unit)
+    if _is_mariadb(unit) and state.is_writable and not state.is_durable:
+        text = (
+            "the primary does not write each commit to its disk at once (innodb_flush_log_at_trx_commit),"
+            " so a crash of all servers would lose the last writes"
+        )
+        add = configure(f"add `{HOOK}` to the service in amf.conf, or see the daemon's log for its failure")
+        return Cause(text, add | _fix(unit, "run that command"), table.positions[unit.number].is_joining)
+    return NO_CAUSE
+
+
+def is_catching_up(table: Table, unit: Unit) -> bool:
+    """Return True if a stale replica follows the primary, and nothing is known to keep it stale."""
+    group = table.cluster.groups[unit.group]
+    if not (uses_positions(table, group) and follows(table, unit)) or following_problem(table, unit):
+        return False
+    primary = primary_of(table, group)
+    is_judged = primary is not None and reported(table, primary) is not None
+    return is_judged and table.data_state(group, unit.nodeid) is DataState.STALE
+
+
+def lags(table: Table, group: Group) -> dict[str, dict[str, int]]:
+    """Return `ServiceHealth.lag`."""
+    primary = primary_of(table, group) if uses_positions(table, group) else None
+    if primary is None or reported(table, primary) is None:
+        return {}
+    found = {}
+    for unit in (table.cluster.units[number] for number in group.units):
+        report = report_of(table, unit)
+        if report is not None and report.primary == primary.nodeid:
+            found[unit.label] = {"received": report.lag, "applied": report.apply_lag}
+    return found
+
+
+def _unknown_position(table: Table, unit: Unit) -> Cause:
+    report = report_of(table, unit)
+    if report is None or not report.problem:
+        return Cause("its server has not reported its position yet", WAIT, is_passing=True)
+    text = f"its server's position is unknown ({report.problem})"
+    return Cause(text, _fix(unit, "check that the server answers, and accepts the agent's account"))
+
+
+def _is_mariadb(unit: Unit) -> bool:
+    return unit.replica is not None and database_of(unit.replica) is MARIADB
+
+
+def _in_brackets(error: str) -> str:
+    return f" ({error})" if error else ""
+
+
+def _fix(unit: Unit, how: str) -> Advice:
+    return Advice.of(act(Act.REMOVE_CAUSE, unit.label, subject=how))
+
+
+def _check_link(unit: Unit, primary: Unit) -> Step:
+    how = f"check the connection to the database's port of {primary.label}, and the database's log"
+    return act(Act.REMOVE_CAUSE, unit.label, subject=how)
+
+
+def _restart(group: Group, unit: Unit) -> Step:
+    return aisctl("service", "restart", f"{group.label}/{unit.label}", purpose="to connect it again")

@@ -1,0 +1,84 @@
+"""The positions that the members have reported for their replicas. See docs/internals/replicas.md.
+
+A position is *final* if its query began after the last primary had ended. The table counts those ends in
+rounds, and each report names the round in which its query began.
+"""
+
+from __future__ import annotations
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.base.messages import LEVEL_2_0_0
+from aisexec.services.failover.amf.messages import PositionReport
+from aisexec.services.failover.amf.positions import ServerState, database_of
+from aisexec.services.failover.amf.table.promotions import possible_primaries, promotions
+from aisexec.services.failover.amf.table.state import Table
+
+
+def uses_positions(table: Table, group: Group) -> bool:
+    """Return True if the replicas of a group report their positions, and the decisions depend on them."""
+    replica = table.cluster.units[group.units[0]].replica if group.units else None
+    if replica is None or table.protocol_level < LEVEL_2_0_0:
+        return False
+    return database_of(replica) is not None and table.guards_replicas(group)
+
+
+def report_of(table: Table, unit: Unit) -> PositionReport | None:
+    """Return the latest report of a member's unit in this ring."""
+    return table.positions.get(unit.number) if unit.nodeid in table.present else None
+
+
+def reported(table: Table, unit: Unit) -> ServerState | None:
+    """Return the state of a unit's server, or None if it is absent, stopped or has not answered."""
+    report = report_of(table, unit)
+    return report.state[0] if report is not None and report.state else None
+
+
+def has_reported_final(table: Table, unit: Unit) -> bool:
+    """Return True if there is no primary, and a query that began after its end has answered or failed."""
+    report = report_of(table, unit)
+    if report is None or not report.is_final or report.round != table.position_rounds.get(unit.group, 0):
+        return False
+    return not possible_primaries(table, table.cluster.groups[unit.group])
+
+
+def final(table: Table, unit: Unit) -> ServerState | None:
+    """Like `reported`, but return None unless the position is final."""
+    return reported(table, unit) if has_reported_final(table, unit) else None
+
+
+def primary_of(table: Table, group: Group) -> Unit | None:
+    """Return the member's unit that is promoted, if there is exactly one."""
+    nodes = [promotion.nodeid for promotion in promotions(table, group)]
+    return table.ties.units.get((group.number, nodes[0])) if len(nodes) == 1 else None
+
+
+def follows(table: Table, unit: Unit) -> bool:
+    """Return True if a unit's server reports a working link to the primary."""
+    primary = primary_of(table, table.cluster.groups[unit.group])
+    report = report_of(table, unit)
+    if primary is None or report is None or report.primary != primary.nodeid:
+        return False
+    # An agent can also name the primary by an address, so only the name of another node is wrong.
+    others = {node.name for node in table.cluster.nodes if node.nodeid != primary.nodeid}
+    return any(state.is_following and state.source not in others for state in report.state)
+
+
+def on_report(table: Table, report: PositionReport, sender: int) -> None:
+    """Store a report. Raise LookupError if its unit does not exist."""
+    unit = table.cluster.units[report.unit]
+    group = table.cluster.groups[unit.group]
+    if unit.nodeid != sender or not uses_positions(table, group):
+        return
+    before = table.positions.get(unit.number)
+    table.positions[unit.number] = report
+    # Under a writer, each query has a new position. Beside a working primary, no placement depends on that.
+    has_primary = table.actives(group.instances[0]) and possible_primaries(table, group)
+    if not has_primary or before is None or _outline(before) != _outline(report):
+        table.mark_group(group.number)
+        table.mark_units(group.units)
+
+
+def _outline(report: PositionReport) -> object:
+    """Return the parts of a report that do not change with each write."""
+    servers = [(one.is_following, one.is_applying, one.is_writable, one.run) for one in report.state]
+    return servers, report.primary, report.is_behind, report.diverged
