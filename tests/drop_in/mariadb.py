@@ -1,152 +1,112 @@
-"""Sets up replicated MariaDB as docs/operating/recipes.md says, and compares the rows with a client's."""
+"""Sets up replicated MariaDB as docs/operating/recipes.md says, and gives its replicas trouble."""
 
 import re
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+import shlex
 
-import pytest
+from tests.drop_in.replicated import Replicated
+from tests.drop_in.writer import USER
+from tests.drop_in.year.servers import TIMEOUT
+from tests.harness.reader import Page
 
-from tests.drop_in import debian
-from tests.drop_in.deb import package_for
-from tests.drop_in.year.servers import TIMEOUT, Servers
-from tests.failover import outlets
-from tests.harness.reader import Page, init_cluster, with_fencing
-from tests.harness.wait import wait_until
+PASSWORD = "Xq7-unmistakable"
 
-CLIENT = "witness"
-"""The client's machine, which is not a node."""
-
-# The client's user cannot write to a read-only server.
-TABLE = """\
+# The writer's user cannot write to a read-only server.
+TABLES = f"""\
 create database d;
 create table d.t (n int primary key);
-create user shop;
-grant insert, select on d.* to shop;
+create table d.other (n int);
+create user {USER};
+grant insert, select on d.* to {USER};
 """
 
-# A writer continues after the last row that its predecessor has tried.
-WRITER = """
-for row in $(seq $(($(tail -1 /root/tried) + 1)) 100000); do
-    echo $row >>/root/tried
-    timeout 3 mariadb --connect-timeout=1 -h $1 -u shop -e "insert into d.t values ($row)" 2>/dev/null &&
-        echo $row >>/root/acknowledged
-    sleep 0.1
-done
-"""
+LAG = 50
+"""The number of acknowledged rows that a locked replica has not applied."""
 
-LOCK_TIME = 30
-BACKUP = f"systemd-run --collect mariadb -e 'lock tables d.t read; do sleep({LOCK_TIME})'"
-
-EVIDENCE = r"""
-aisctl status || :
-aisctl service why db || :
-aisctl service history db | tail -60
-mariadb -e 'select @@gtid_current_pos, @@read_only; show slave status\G' || :
-tail -30 /var/log/mysql/error.log
-journalctl -n 150 --no-pager
-"""
+SLOW_COMMIT = 0.1
+"""Seconds that a replica needs for each commit of a backlog. It sleeps, and so needs no processor."""
 
 
-@contextmanager
-def machines(directory, nodes):
-    """Provide empty servers with these names, and the client's machine."""
-    if reason := debian.missing():
-        pytest.skip(reason)
-    with ExitStack() as undo:
-        yield Servers(directory, package_for("12"), "mariadb", undo, names=(*nodes, CLIENT))
+class Database(Replicated):
+    kind = "mariadb"
+    port = 3306
+    pid_file = "/run/mysqld/mysqld.pid"
+    server_evidence = r"""
+        mariadb -e 'select @@gtid_binlog_state, @@gtid_slave_pos, @@read_only; show slave status\G' |
+            grep -E '^[0-9@]|Running|Error: .|Master_Host|Gtid_IO'
+        tail -6 /var/log/mysql/error.log
+    """
 
-
-def at_once(action, names):
-    with ThreadPoolExecutor(len(names)) as pool:
-        list(pool.map(action, names))
-
-
-class Database:
-    """A cluster with fencing whose nodes all run the recipe's service."""
-
-    def __init__(self, servers, package=None, edit_sql=str):
-        """Follow the recipe. `edit_sql` changes its first.sql."""
-        self.servers = servers
-        self.nodes = [name for name in servers.machines if name != CLIENT]
-        self.client = servers[CLIENT]
-        self.client.path("/root/writer").write_text(WRITER)
-        self.client.run("echo 0 >/root/tried; touch /root/acknowledged")
+    def set_up(self, edit=str):
+        """`edit` changes the recipe's first.sql and its service."""
+        self.page = Page("recipes", self.servers)
+        text = self.page.path.read_text()
+        self._section = re.search(r"^## Replicated MariaDB\n(.*?)^## ", text, re.M | re.S)[1]
+        self.steps = re.findall(r"^\d\. `(.+)`$", self._section, re.M)
         # A server that is stopped in the middle of its start can hang.
-        at_once(lambda name: servers[name].run("systemctl start mariadb", TIMEOUT), servers.machines)
-        self.client.run("systemctl stop mariadb", TIMEOUT)
+        self.run_everywhere("systemctl start mariadb")
+        for name in self.nodes:
+            self.write_settings(name)
+            first = self.page.block("reset master").replace("PASSWORD", PASSWORD)
+            self.servers[name].path("/root/first.sql").write_text(edit(first))
+        self.run_everywhere("\n".join(["cd /root", *self.steps]))
 
-        at_once(lambda name: servers.install(name, package), self.nodes)
-        nodes = {name: servers[name] for name in self.nodes}
-        init_cluster(nodes, edit=lambda old: with_fencing(old, outlets.NAME))
-        at_once(lambda name: servers[name].run("systemctl enable --now corosync", TIMEOUT), self.nodes)
-
-        page = Page("recipes", servers)
-        section = re.search(r"^## Replicated MariaDB\n(.*?)^## ", page.path.read_text(), re.M | re.S)[1]
-        settings_file = re.search("Add this to `(.+?)`", section)[1]
-        steps = "\n".join(re.findall(r"^\d\. `(.+)`$", section, re.M))
-        for number, machine in enumerate(nodes.values(), 1):
-            settings = page.block("[mariadbd]\nserver_id").replace("NUMBER", str(number))
-            machine.path(settings_file).write_text(settings)
-            machine.path("/root/first.sql").write_text(edit_sql(page.block("reset master")))
-        at_once(lambda name: servers[name].run(f"cd /root\n{steps}", TIMEOUT), self.nodes)
-
-        service = page.block("service db ")
+        service = self.page.block("service db ").replace("PASSWORD", PASSWORD)
         self.address = re.search("address = (.+)/", service)[1]
-        self.wait(lambda: self.aisctl("status")[0] == 0)
-        servers["alpha"].path("/root/amf.conf").write_text(service)
-        page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes"})
+        self.await_health()
+        self.servers["alpha"].path("/root/amf.conf").write_text(edit(service))
+        self.page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes"})
+        self.sql(self.primary(), TABLES)
 
-    def running(self):
-        return [name for name in self.nodes if name in self.servers.running()]
+    def write_settings(self, name):
+        file = re.search("Add this to `(.+?)`", self._section)[1]
+        settings = self.page.block("[mariadbd]\nserver_id").replace("NUMBER", str(self.server_id(name)))
+        self.servers[name].path(file).write_text(settings)
 
-    def aisctl(self, arguments):
-        """Return the exit status and the output of a command on the first running node."""
-        return self.servers[self.running()[0]].call(f"aisctl {arguments}", TIMEOUT)
+    def server_id(self, name):
+        return self.nodes.index(name) + 1
 
-    def wait(self, condition):
-        return wait_until(condition, TIMEOUT, self.evidence, poll=0.5)
-
-    def evidence(self):
-        return "\n".join(f"--- {name}\n{self.servers[name].call(EVIDENCE)[1]}" for name in self.running())
-
-    def primary(self):
-        """Wait until a node has the virtual IP, and return its name."""
-        (primary,) = self.wait(
-            lambda: [name for name in self.running() if self.address in self.servers[name].host.ip("address")]
-        )
-        return primary
-
-    def replicas(self):
-        primary = self.primary()
-        return [name for name in self.running() if name != primary]
-
-    def create_table(self):
-        self.servers[self.primary()].run(f"mariadb -e '{TABLE}'")
-
-    def start_writer(self):
-        start = f"systemd-run --unit writer sh /root/writer {self.address}"
-        self.client.run(f"systemctl -q is-active writer || {start}")
-
-    def stop_writer(self):
-        self.client.run("! systemctl -q is-active writer || systemctl stop writer")
-
-    def acknowledged(self):
-        return set(self.client.path("/root/acknowledged").read_text().split())
-
-    def await_writes(self, count):
-        wanted = len(self.acknowledged()) + count
-        self.wait(lambda: len(self.acknowledged()) >= wanted)
+    def sql(self, name, statements):
+        status, output = self.servers[name].call("mariadb -N", TIMEOUT, statements)
+        assert status == 0, f"{statements[:200]} on {name}: {output}"
+        return output.strip()
 
     def rows(self, name):
-        status, output = self.servers[name].call("mariadb -N -e 'select n from d.t'")
-        return set() if status else set(output.split())
+        query = "set lock_wait_timeout = 1; select n from d.t"
+        status, output = self.servers[name].call(f"mariadb -N -e '{query}'")
+        return set() if status else set(map(int, output.split()))
 
     def await_replication(self):
-        """Wait until the replicas have all rows, and acknowledge each new one."""
-        self.await_writes(10)
-        primary, replicas = self.primary(), self.replicas()
-        acknowledged = self.acknowledged()
-        self.wait(lambda: all(acknowledged <= self.rows(name) for name in replicas))
+        """Also wait until the replicas acknowledge each new row."""
+        super().await_replication()
         status = "mariadb -N -e \"show status like 'rpl_semi_sync_master_%'\""
-        wanted = {f"Rpl_semi_sync_master_clients\t{len(replicas)}", "Rpl_semi_sync_master_status\tON"}
-        self.wait(lambda: wanted <= set(self.servers[primary].run(status).splitlines()))
+        clients = len(self.replicas())
+        wanted = {f"Rpl_semi_sync_master_clients\t{clients}", "Rpl_semi_sync_master_status\tON"}
+        self.wait(lambda: wanted <= set(self.servers[self.primary()].call(status)[1].splitlines()))
+
+    def lock_table(self, name, seconds):
+        """Keep a replica from applying rows, as a backup does."""
+        backup = shlex.quote(f"lock tables d.t read; do sleep({seconds})")
+        self.servers[name].run(f"systemd-run --collect --unit backup mariadb -e {backup}")
+        self.wait(lambda: len(self.writer.acknowledged() - self.rows(name)) >= LAG)
+
+    def unlock_table(self, name):
+        backups = self.sql(name, "select id from information_schema.processlist where info like 'do sleep%'")
+        self.sql(name, "".join(f"kill {backup};" for backup in backups.split()))
+
+    def give_backlog(self, names, seconds):
+        """Commit statements that take these replicas so long, and the primary no time."""
+        ids = ", ".join(str(self.server_id(name)) for name in names)
+        slow = f"insert into d.other values (sleep({SLOW_COMMIT} * (@@global.server_id in ({ids}))));"
+        self.sql(self.primary(), "set binlog_format = statement;" + slow * round(seconds / SLOW_COMMIT))
+        self.await_writes()
+
+    def apply_in_parallel(self, name):
+        """The setting lasts until the server restarts."""
+        self.sql(name, "stop slave sql_thread; set global slave_parallel_threads = 4; start slave sql_thread")
+
+    def write_in_second_domain(self):
+        self.sql(self.primary(), "set gtid_domain_id = 1; insert into d.other values (1)")
+
+    def logs_with_password(self):
+        script = f"journalctl --no-pager | grep -e {PASSWORD}; grep -rIs -e {PASSWORD} /var/log"
+        return "".join(self.servers[name].call(f"set +e; {script}")[1] for name in self.servers.running())

@@ -2,167 +2,150 @@
 
 import itertools
 import re
-import time
 
 import pytest
 
-from tests.drop_in.mariadb import BACKUP, Database, machines
+from tests.drop_in.mariadb import Database
+from tests.drop_in.replicated import STALE, SharedCluster
 from tests.drop_in.year.servers import PAIR, SPARE
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(1800)]
 """The timeout includes building the package and the machines."""
 
-THREE = (*PAIR, SPARE)
 FORGET_GTID = "reset master; set global gtid_slave_pos = '';"
-LAG = 10
-"""The acknowledged rows that one of two replicas has not received when the primary crashes."""
+REPLICA_PRIVILEGES = "super, replication slave admin on *.*"
 
-
-def cluster_of(nodes):
-    """Return a fixture whose cluster is shared by the tests of a class."""
-
-    @pytest.fixture(scope="class")
-    @classmethod
-    def database(cls, tmp_path_factory):
-        with machines(tmp_path_factory.mktemp("mariadb"), nodes) as servers:
-            database = Database(servers)
-            database.create_table()
-            yield database
-
-    return database
+with_and_without_writer = pytest.mark.parametrize("has_writer", [False, True], ids=["idle", "writer"])
 
 
 def each_order(*roles):
     return pytest.mark.parametrize("order", list(itertools.permutations(roles)), ids="-".join)
 
 
-with_and_without_writer = pytest.mark.parametrize("has_writer", [False, True], ids=["idle", "writer"])
-
-
-def settle(database):
-    """Start the writer, and wait until all replicas follow and the cluster is healthy."""
-    database.start_writer()
-    database.await_replication()
-    database.wait(lambda: database.aisctl("status")[0] == 0)
-
-
-def assert_no_row_is_lost(database, event):
-    primary = database.primary()
-    acknowledged = database.acknowledged()
-    lost = acknowledged - database.rows(primary)
-    print(time.strftime("%X"), f"{event}: {primary} lacks {len(lost)} of {len(acknowledged)} rows")
-    assert not lost, database.evidence()
-
-
-def shut_down_and_boot(database, names, has_writer):
+def shut_down_and_boot(database, order, has_writer):
     servers = database.servers
+    by_role = {f"replica{number}": name for number, name in enumerate(database.replicas(), 1)}
+    by_role["primary"] = database.primary()
+    first, *others = names = [by_role[role] for role in order]
     if not has_writer:
-        database.stop_writer()
-        rows = database.rows(database.primary())
-        database.wait(lambda: all(database.rows(name) == rows for name in names))
-    first, *others = names
+        database.writer.stop()
+        database.await_replication()
     servers.shut_down(first)
     if has_writer:
-        database.await_writes(10)
-    assert_no_row_is_lost(database, f"{first} is down")
+        database.await_writes()
+    database.assert_no_row_is_lost(f"{first} is down")
     for name in others:
         servers.shut_down(name)
     for name in names:
         servers.switch_on(name)
-    assert_no_row_is_lost(database, f"boot after {' '.join(names)}")
+    database.assert_no_row_is_lost(f"boot after {' '.join(names)}")
 
 
-def crash_primary(database):
-    """Of two replicas, the first lacks rows. It wins a tie, so an old score would be its own."""
-    servers, primary = database.servers, database.primary()
-    for lagging in database.replicas()[:-1]:
-        servers[lagging].run("mariadb -e 'stop slave io_thread'")
-        database.await_writes(LAG)
-    servers.cut_power(primary)
-    database.await_writes(10)
-    assert_no_row_is_lost(database, f"crash of {primary}")
-    servers.switch_on(primary)
+def copy_data(database, replica):
+    """Follow the recipe's section on a new copy, from its standby on."""
+    script = database.page.block("mv -T").replace("alpha", database.primary())
+    database.servers[replica].run(f"cd /root\n{script}")
+    database.settle()
+    database.servers[replica].run("rm -r /root/dump.sql /var/lib/mysql.old")
 
 
-def play(database, order, has_writer):
-    settle(database)
-    names = {f"replica{number}": name for number, name in enumerate(database.replicas(), 1)}
-    names["primary"] = database.primary()
-    shut_down_and_boot(database, [names[role] for role in order], has_writer)
-    settle(database)
-    crash_primary(database)
-    settle(database)
-    assert not database.servers.fenced
+class Recipe(SharedCluster):
+    database_class = Database
+
+    def test_loses_no_row_if_all_servers_crash_together(self, database):
+        for _ in range(2):
+            database.servers.cut_power(*self.nodes)
+            database.settle()
+
+    def test_service_is_degraded_without_the_hook(self, database):
+        primary = database.primary()
+        database.sql(primary, "set global innodb_flush_log_at_trx_commit = 1")
+        database.await_status("db: degraded", "innodb_flush_log_at_trx_commit")
+        database.sql(primary, "set global innodb_flush_log_at_trx_commit = 3")
+
+    def test_replica_follows_again_after_a_crash(self, database):
+        primary = database.primary()
+        for _ in range(3):
+            database.kill(database.replicas()[0])
+            database.await_writes()
+            database.settle()
+        assert database.primary() == primary
+
+    def test_password_reaches_no_log_if_the_agent_lacks_a_privilege(self, database):
+        old = database.primary()
+        database.sql(old, f"set sql_log_bin = 0; revoke {REPLICA_PRIVILEGES} from replica@localhost")
+        database.lose_primary("move")
+        database.wait(lambda: "Access denied" in database.servers[old].run("journalctl --no-pager"))
+        database.sql(old, f"set sql_log_bin = 0; grant {REPLICA_PRIVILEGES} to replica@localhost")
+        database.settle()
+        assert not database.logs_with_password()
+
+    def test_replica_gets_a_new_copy_after_the_binary_logs_have_expired(self, database):
+        """The primary's state has entries that no later write renews: of another server, and of a domain."""
+        database.write_in_second_domain()
+        database.lose_primary("move")
+        database.settle()
+        primary, replica = database.primary(), database.replicas()[0]
+        database.standby(replica)
+        database.await_writes()
+
+        def has_one_log():
+            database.sql(primary, "flush binary logs")
+            newest = database.sql(primary, "show master status").split()[0]
+            logs = database.sql(primary, f"purge binary logs to '{newest}'; show binary logs")
+            return len(logs.splitlines()) <= 2
+
+        for _ in range(2):
+            database.wait(has_one_log)
+        database.order(f"node unstandby {replica} --no-wait")
+        database.wait(lambda: "1236" in database.servers[replica].run("tail -50 /var/log/mysql/error.log"))
+        database.await_status("db: degraded")
+
+        database.standby(replica)
+        copy_data(database, replica)
+        database.order(f"service move db {replica}")
+        database.settle()
+        database.lose_primary("cut_power")
+
+    def test_diverged_replica_stays_stale_until_it_gets_a_new_copy(self, database):
+        replica = database.replicas()[0]
+        database.sql(replica, "insert into d.other values (2)")
+        database.await_status("db: degraded", STALE)
+        database.assert_refused(f"service move db {replica}")
+        database.standby(replica)
+        copy_data(database, replica)
 
 
-class TestTwoServers:
-    database = cluster_of(PAIR)
+class TestTwoOnDebian12(Recipe):
+    nodes = PAIR
 
     @with_and_without_writer
     @each_order("primary", "replica1")
-    def test_comes_back_after_a_shutdown_and_a_crash(self, database, order, has_writer):
-        """In the first case, both servers have the same rows, and the agent scores the stale one."""
-        play(database, order, has_writer)
-
-    def test_loses_no_row_if_both_servers_crash_together(self, database):
-        for _ in range(3):
-            settle(database)
-            database.servers.cut_power(*PAIR)
-            for name in PAIR:
-                database.servers.switch_on(name)
-            assert_no_row_is_lost(database, "crash of both")
-        settle(database)
+    def test_comes_back_after_a_shutdown(self, database, order, has_writer):
+        shut_down_and_boot(database, order, has_writer)
 
 
-class TestThreeServers:
-    database = cluster_of(THREE)
+class TestThreeOnDebian12(Recipe):
+    nodes = (*PAIR, SPARE)
 
     @with_and_without_writer
     @each_order("primary", "replica1", "replica2")
-    def test_comes_back_after_a_shutdown_and_a_crash(self, database, order, has_writer):
-        play(database, order, has_writer)
-
-    def test_replica_that_has_received_most_takes_over_although_it_has_applied_least(self, database):
-        settle(database)
-        database.servers[database.replicas()[-1]].run(BACKUP)
-        database.await_writes(LAG)
-        crash_primary(database)
-        settle(database)
-
-    def test_standby_of_the_primary_is_refused_if_too_few_replicas_would_elect(self, database):
-        settle(database)
-        primary, away = database.primary(), database.replicas()[-1]
-        status, output = database.aisctl(f"node standby {away}")
-        assert status == 0, output
-        database.wait(lambda: "db: degraded" in database.aisctl("status")[1])
-
-        status, output = database.aisctl(f"node standby {primary}")
-        print(output)
-        assert status != 0, output
-        assert "aisctl service stop db" in output
-        database.await_writes(10)
-        assert database.primary() == primary
-
-        assert database.aisctl(f"node unstandby {away}")[0] == 0
-        settle(database)
-        status, output = database.aisctl(f"node standby {primary}")
-        assert status == 0, output
-        database.await_writes(10)
-        assert_no_row_is_lost(database, f"standby of {primary}")
-        assert database.aisctl(f"node unstandby {primary}")[0] == 0
-        settle(database)
+    def test_comes_back_after_a_shutdown(self, database, order, has_writer):
+        shut_down_and_boot(database, order, has_writer)
 
 
-def test_status_names_the_command_that_promotes_a_server_with_an_empty_gtid(tmp_path):
-    with machines(tmp_path, PAIR) as servers:
-        database = Database(servers, edit_sql=lambda sql: sql + FORGET_GTID)
-        database.wait(lambda: "aisctl service promote db" in database.aisctl("status")[1])
-        why = database.aisctl("service why db")[1]
-        print(why)
-        advice = re.search(r"aisctl (service promote db \w+(?: --[\w-]+)*)", why)[1]
-        status, output = database.aisctl(f"{advice} --yes")
-        assert status == 0, output
-        database.create_table()
-        settle(database)
-        crash_primary(database)
-        settle(database)
+class TestTwoOnDebian13(TestTwoOnDebian12):
+    release = "13"
+
+
+class TestThreeOnDebian13(TestThreeOnDebian12):
+    release = "13"
+
+
+def test_servers_with_an_empty_gtid_get_a_primary(tmp_path):
+    def edit(text):
+        return re.sub(r"set global gtid_slave_pos.*", FORGET_GTID, text)
+
+    with Database.running_on(tmp_path, PAIR, edit=edit) as database:
+        database.lose_primary("cut_power")
+        database.settle()

@@ -1,121 +1,217 @@
-"""Two servers replicate MariaDB under its agent. The primary goes away while a backup locks the replica."""
+"""MariaDB's primary goes away in every way, under a writer, while its replicas lag or do not follow."""
 
-import itertools
-import time
+import re
 
 import pytest
 
-from aisexec.version import VERSION
-from tests.drop_in import mariadb
-from tests.drop_in.deb import released_package
-from tests.drop_in.year.cluster import other
-from tests.drop_in.year.servers import PAIR, TIMEOUT
-from tests.harness.released import PREVIOUS
+from tests.drop_in.mariadb import Database
+from tests.drop_in.replicated import EVENTS, PLANNED, STALE, SharedCluster
+from tests.drop_in.writer import USER
+from tests.drop_in.year.servers import PAIR, SPARE
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = pytest.mark.timeout(1800)
 
-LAG = 50
-"""The acknowledged rows that the replica has not applied when the primary goes away."""
+BACKLOG = 15
+"""Seconds."""
+LOCK = 15
+LOCK_BEYOND_NOTIFY_TIMEOUT = 110
+LONG_BACKLOG = 45
+PAUSE_MAX = 25
+"""A standby may interrupt the writes for so long. The new primary waits 10 s for a replica."""
 
+WRITERS = 6
+FAST_WRITER = f'seq -f "insert into d.other values (%.0f);" 20000 | mariadb -u {USER}'
 
-class Database(mariadb.Database):
-    """The pair of servers, under a writer."""
-
-    def __init__(self, servers, package=None):
-        super().__init__(servers, package)
-        self.create_table()
-        self.start_writer()
-
-    def let_replica_lag(self):
-        replica = other(self.primary())
-        self.servers[replica].run(mariadb.BACKUP)
-        self.wait(lambda: len(self.acknowledged() - self.rows(replica)) >= LAG)
-
-    def play(self, rounds, remove, bring_back):
-        """Take the primary away from a lagging replica, and compare the rows once writes succeed again."""
-        self.await_replication()
-        for number in range(1, rounds + 1):
-            old = self.primary()
-            self.let_replica_lag()
-            began = time.monotonic()
-            remove(old)
-            self.await_writes(10)
-            seconds = time.monotonic() - began
-            new = self.primary()
-            acknowledged = self.acknowledged()
-            lost = acknowledged - self.rows(new)
-            print(f"{number}: {old} to {new} in {seconds:.0f} s, {len(lost)} of {len(acknowledged)} lost")
-            assert not lost, self.evidence()
-            bring_back(old)
-            self.await_replication()
+UNPLANNED = [event for event in EVENTS if event not in PLANNED]
 
 
-@pytest.fixture
-def servers(tmp_path):
-    with mariadb.machines(tmp_path, PAIR) as servers:
-        yield servers
+def each(events):
+    return pytest.mark.parametrize("event", events)
 
 
-@pytest.fixture
-def database(servers):
-    return Database(servers)
+def lose_primary_of_locked_replicas(database, event, seconds):
+    """A planned move may be refused, because the replicas do not gain. It must succeed afterwards."""
+    primary, replicas = database.primary(), database.replicas()
+    for name in replicas:
+        database.lock_table(name, seconds)
+    if event in PLANNED:
+        command = {"move": f"service move db {replicas[0]}", "standby": f"node standby {primary}"}[event]
+        database.attempt(command)
+        for name in replicas:
+            database.unlock_table(name)
+        database.settle()
+    database.lose_primary(event)
 
 
-def test_upgrade_under_a_writer_restarts_no_server_and_loses_no_row(servers):
-    """This follows upgrading.md, which advises maintenance mode for the node of a primary."""
-    database = Database(servers, released_package(PREVIOUS))
-    database.await_replication()
-    primary = database.primary()
-    pids = {name: servers[name].run("cat /run/mysqld/mysqld.pid") for name in PAIR}
-    for name in (other(primary), primary):
-        if name == primary:
-            servers[name].run("aisctl maintenance on", TIMEOUT)
-        servers.install(name)
-        servers[name].run("aisctl config check --local", TIMEOUT)
-        if name == primary:
-            servers[name].run("aisctl maintenance off", TIMEOUT)
-        database.wait(lambda name=name: servers[name].call("aisctl status")[0] == 0)
-        database.await_replication()
-        assert VERSION in servers[name].run("corosync-cmapctl runtime.aisexec.version")
-    assert {name: servers[name].run("cat /run/mysqld/mysqld.pid") for name in PAIR} == pids
-    rows = sorted(map(int, database.acknowledged()))
-    assert rows == list(range(rows[0], rows[-1] + 1)), "a write has failed"
-    assert not servers.fenced
-    database.play(1, servers.cut_power, servers.switch_on)
+def cut_off(database, replica):
+    """Let the primary acknowledge rows that the replica does not get."""
+    database.block_port(replica)
+    database.await_status("db: degraded", STALE)
+    database.await_writes()
 
 
-def test_power_loss_loses_no_row(database):
-    servers = database.servers
-    database.play(3, servers.cut_power, servers.switch_on)
+def await_advice(database, *texts):
+    """Wait until the service has no primary, and the status has these texts."""
+    database.wait(lambda: not database.with_address())
+    status = database.await_status(*texts)
+    assert not database.with_address(), status
+    return status
 
 
-def test_reboot_loses_no_row(database):
-    servers = database.servers
-    database.play(3, servers.shut_down, servers.switch_on)
-    assert not servers.fenced
+class Replicas(SharedCluster):
+    database_class = Database
+
+    @each(EVENTS)
+    def test_level_replicas(self, database, event):
+        database.lose_primary(event)
+
+    @each(EVENTS)
+    def test_backlog(self, database, event):
+        database.give_backlog(database.replicas(), BACKLOG)
+        database.lose_primary(event)
+
+    @each(EVENTS)
+    def test_parallel_replication_and_a_table_lock(self, database, event):
+        for name in database.replicas():
+            database.apply_in_parallel(name)
+        lose_primary_of_locked_replicas(database, event, LOCK)
+
+    @each(EVENTS)
+    def test_second_domain(self, database, event):
+        database.write_in_second_domain()
+        database.await_writes()
+        database.lose_primary(event)
+
+    def test_crash_under_many_writers_leaves_equal_copies(self, database):
+        """A crashed primary discards the commits that a replica may already have."""
+        for _ in range(3):
+            for _ in range(WRITERS):
+                database.servers[database.primary()].run(f"systemd-run --collect sh -c '{FAST_WRITER}'")
+            database.await_writes()
+            database.lose_primary("kill")
+            database.settle()
+            copies = {database.sql(name, "select count(*), sum(n) from d.other") for name in self.nodes}
+            assert len(copies) == 1, copies
 
 
-def test_standby_loses_no_row(database):
-    alpha = database.servers["alpha"]
-    database.play(
-        3,
-        lambda name: alpha.run(f"aisctl node standby {name}", TIMEOUT),
-        lambda name: alpha.run(f"aisctl node unstandby {name}", TIMEOUT),
-    )
-    assert not database.servers.fenced
+class TestTwoOnDebian12(Replicas):
+    nodes = PAIR
+
+    def test_primary_serves_until_the_replica_is_nearly_level(self, database):
+        database.give_backlog(database.replicas(), LONG_BACKLOG)
+        assert database.lose_primary("standby") < PAUSE_MAX
+
+    def test_table_lock_outlasts_the_timeout_of_the_notification(self, database, monkeypatch):
+        monkeypatch.setattr(database, "timeout", 2 * LOCK_BEYOND_NOTIFY_TIMEOUT)
+        lose_primary_of_locked_replicas(database, "cut_power", LOCK_BEYOND_NOTIFY_TIMEOUT)
+
+    def test_planned_moves_are_refused_if_the_replica_cannot_connect_after_a_reboot(self, database):
+        primary, (replica,) = database.primary(), database.replicas()
+        database.shut_down(replica)
+        database.block_port(replica)
+        database.servers.switch_on(replica)
+        database.wait(lambda: database.rows(replica))
+        assert database.aisctl("status --wait --timeout 15")[0] != 0
+        database.await_status("db: degraded")
+        database.assert_refused(f"node standby {primary}")
+        database.assert_refused(f"service move db {replica}")
+
+    def test_planned_moves_are_refused_right_after_the_link_has_broken(self, database):
+        primary, (replica,) = database.primary(), database.replicas()
+        database.block_port(replica)
+        database.attempt(f"node standby {primary}")
+        database.settle()
+        primary, (replica,) = database.primary(), database.replicas()
+        database.sql(replica, "stop slave")
+        database.assert_refused(f"service move db {replica}")
+        database.await_status("db: degraded")
+        database.sql(replica, "start slave")
+
+    @each(["shut_down", "cut_power"])
+    def test_service_waits_for_the_primary_of_a_replica_that_was_cut_off(self, database, event):
+        """The next step is to bring that node back, which the fixture does."""
+        primary, (replica,) = database.primary(), database.replicas()
+        cut_off(database, replica)
+        getattr(database, event)(primary)
+        status = await_advice(database, "--accept-data-loss")
+        assert primary in status.partition("Next")[2]
+
+    def test_crashed_primary_returns_if_its_replica_is_cut_off(self, database):
+        primary, (replica,) = database.primary(), database.replicas()
+        cut_off(database, replica)
+        database.lose_primary("kill")
+        assert database.primary() == primary
+
+    def test_crashed_primary_returns_if_the_other_node_is_off(self, database):
+        database.shut_down(*database.replicas())
+        database.await_writes()
+        for _ in range(2):
+            database.lose_primary("kill")
+
+    def test_crash_that_fails_the_check_of_a_locked_replica(self, database):
+        """A connection that is reset in its handshake makes the replica's check fail."""
+        primary, (replica,) = database.primary(), database.replicas()
+        database.lock_table(replica, 2 * LOCK)
+        database.servers[primary].run(f"kill -STOP $(cat {database.pid_file})")
+        database.sql(replica, "stop slave io_thread; start slave io_thread; do sleep(0.3)")
+        database.lose_primary("kill")
 
 
-def test_crash_loses_no_row(database):
-    resets_replica = itertools.cycle((True, False))
+class TestThreeOnDebian12(Replicas):
+    nodes = (*PAIR, SPARE)
 
-    def crash(name):
-        """mysqld_safe goes first, because it would restart the server."""
-        primary, replica = database.servers[name], database.servers[other(name)]
-        server = primary.run("cat /run/mysqld/mysqld.pid").strip()
-        if next(resets_replica):  # a connection that is reset in its handshake makes the replica's check fail
-            primary.run(f"kill -STOP {server}")
-            replica.run("mariadb -e 'stop slave io_thread; start slave io_thread; do sleep(0.3)'")
-        primary.run(f"kill -KILL $(ps -o ppid= -p {server}) {server}")
+    @each(["standby", *UNPLANNED])
+    def test_replica_that_is_cut_off_does_not_take_over(self, database, event):
+        replica = database.replicas()[0]
+        cut_off(database, replica)
+        database.assert_refused(f"service move db {replica}")
+        database.lose_primary(event)
+        assert database.primary() != replica
 
-    database.play(10, crash, lambda name: None)
-    assert not database.servers.fenced
+    def test_replica_that_has_received_most_takes_over_although_it_has_applied_least(self, database):
+        behind, locked = database.replicas()
+        database.lock_table(locked, LOCK)
+        database.block_port(behind)
+        database.await_writes()
+        database.lose_primary("cut_power")
+        assert database.primary() == locked
+
+    def test_one_replica_is_enough_for_a_standby(self, database):
+        database.standby(database.replicas()[0])
+        database.lose_primary("standby")
+
+    def test_service_returns_with_quorum_while_a_node_is_off(self, database):
+        away, rebooted = database.replicas()
+        database.shut_down(away)
+        database.await_writes()
+        database.shut_down(rebooted)
+        database.wait(lambda: not database.with_address())
+        database.servers.switch_on(rebooted)
+        database.await_writes()
+        database.assert_no_row_is_lost(f"reboot of {rebooted}")
+
+
+class TestTwoOnDebian13(TestTwoOnDebian12):
+    release = "13"
+
+
+class TestThreeOnDebian13(TestThreeOnDebian12):
+    release = "13"
+
+
+@pytest.mark.parametrize("trouble", ["cut_off", "locked"])
+def test_command_in_the_status_ends_the_wait(tmp_path, trouble):
+    """The command gives up rows, so the cluster cannot be shared."""
+    with Database.running_on(tmp_path, PAIR) as database:
+        primary, (replica,) = database.primary(), database.replicas()
+        if trouble == "locked":
+            database.lock_table(replica, 10 * LOCK_BEYOND_NOTIFY_TIMEOUT)
+        else:
+            cut_off(database, replica)
+        database.cut_power(primary)
+        status = await_advice(database, f"promote db {replica} --accept-data-loss")
+        command = re.search(r"aisctl (service promote db \w+(?: --[\w-]+)*)", status)[1]
+        database.order(f"{command} --yes --no-wait")
+        database.wait(lambda: database.with_address() == [replica])
+        database.unlock_table(replica)
+        database.await_writes()

@@ -1,0 +1,63 @@
+"""Upgrades two servers that replicate MariaDB from the previous release's package, under a writer."""
+
+import re
+
+import pytest
+
+from aisexec.version import VERSION
+from tests.drop_in.deb import released_package
+from tests.drop_in.mariadb import Database
+from tests.drop_in.year.servers import PAIR, TIMEOUT
+from tests.harness.released import PREVIOUS
+
+pytestmark = pytest.mark.timeout(1800)
+
+
+def with_mysqld_safe(text):
+    """The previous release's recipe has fewer privileges, and no `binary`."""
+    return re.sub(r" binary=\S+|grant replication slave admin.*", "", text)
+
+
+def kill_behind_the_agent(database, name):
+    """Kill a server while the checks are paused, so that mysqld_safe restarts it without replication."""
+    machine = database.servers[name]
+    pid = machine.run(f"cat {database.pid_file}")
+    database.order("maintenance on --service db")
+    machine.run(f"kill -KILL {pid}")
+    database.wait(lambda: machine.call(f"cat {database.pid_file}")[1] != pid and database.rows(name))
+    database.order("maintenance off --service db")
+
+
+def test_upgrade_under_a_writer_restarts_no_server_and_loses_no_row(tmp_path):
+    """This follows upgrading.md, which advises maintenance mode for the node of a primary."""
+    previous = released_package(PREVIOUS)
+    with Database.running_on(tmp_path, PAIR, package=previous, edit=with_mysqld_safe) as database:
+        servers = database.servers
+        primary, (replica,) = database.primary(), database.replicas()
+        pids = {name: servers[name].run(f"cat {database.pid_file}") for name in PAIR}
+        first = max(database.writer.acknowledged())
+        for name in (replica, primary):
+            if name == primary:
+                servers[name].run("aisctl maintenance on", TIMEOUT)
+            servers.install(name)
+            servers[name].run("aisctl config check --local", TIMEOUT)
+            if name == primary:
+                servers[name].run("aisctl maintenance off", TIMEOUT)
+            database.wait(lambda name=name: servers[name].call("aisctl status")[0] == 0)
+            database.settle()
+            assert VERSION in servers[name].run("corosync-cmapctl runtime.aisexec.version")
+        assert {name: servers[name].run(f"cat {database.pid_file}") for name in PAIR} == pids
+        rows = database.writer.acknowledged()
+        assert rows >= set(range(first, max(rows))), "a write has failed"
+        assert not servers.fenced
+
+        kill_behind_the_agent(database, replica)
+        database.await_status("db: degraded")
+        database.assert_refused(f"node standby {primary}")
+        database.standby(replica)
+        database.settle()
+
+        for event in ("move", "cut_power", "kill"):
+            database.write_in_second_domain()
+            database.lose_primary(event)
+            database.settle()
