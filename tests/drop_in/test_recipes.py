@@ -197,6 +197,8 @@ def attach(tmp_path):
 def test_clients_find_their_data_on_one_server_only(attach, site):
     operator = Operator(site)
     page, recipes, (alpha, beta) = operator.page, operator.recipes, operator.servers
+    for start in ("mv -T", "systemctl start mariadb", "ssh alpha", "systemctl stop mariadb"):
+        page.skip(start, "test_mariadb_recipe.py copies the data to a replica")
     with_disks = [recipe for recipe in recipes if recipe.device]
     disks = {node: [attach(node, recipe.device) for recipe in with_disks] for node in operator.servers}
     at_once(operator.configure, operator.servers)

@@ -25,7 +25,7 @@ SLOW_FOLDERS = ("tests/unit", "tests/golden", "tests/wire", "tests/sim", "tests/
 
 UPGRADE = (
     "test_upgrades.py::test_rolling_upgrade_causes_no_outage",
-    "test_mariadb_replicas.py::test_upgrade_under_a_writer_restarts_no_server_and_loses_no_row",
+    "test_mariadb_upgrade.py::test_upgrade_under_a_writer_restarts_no_server_and_loses_no_row",
 )
 
 INTEGRATIONS = (
