@@ -22,6 +22,7 @@ from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
 from aisexec.services.failover.amf.messages import NodeStopping
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.table.last_position import receipt_time
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.history.engine import History
 
@@ -91,7 +92,7 @@ class Handover:
             self._progressed_at = now
         has_failed = any(has_failed_to_stop(table, unit) for unit in units_ahead(table, nodeid))
         since = self._began_at if has_failed and not is_following else self._progressed_at
-        self._is_overdue = now >= since + HANDOVER_WAIT_MAX
+        self._is_overdue = now >= since + HANDOVER_WAIT_MAX + receipt_time(table)
         if self._is_overdue:
             self._on_overdue()
 

@@ -28,6 +28,7 @@ from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
 from aisexec.services.failover.amf.messages import AmfMessage, ServicesStopped, ShutdownAnnounced
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table import events
+from aisexec.services.failover.amf.table.last_position import receipt_time
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
@@ -203,7 +204,7 @@ class QuorumWait:
             is_progressing = context.now < status.synchronised_until + SYNC_WAIT_MAX
         if not self.takes_quorum or (is_progressing and not is_stalled):
             self._progressed_at = context.now
-        limit = HANDOVER_WAIT_MAX + callback_time(status.table)
+        limit = HANDOVER_WAIT_MAX + callback_time(status.table) + receipt_time(status.table)
         if self.is_waiting and context.now >= self._progressed_at + limit:
             self._is_overdue = True
             text = f"Shutdown continues, because no service has made progress for {limit:.0f} s"

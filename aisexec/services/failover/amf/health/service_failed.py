@@ -8,6 +8,7 @@ from typing import Final
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.config.types.disks import is_kernel_name, source_of
 from aisexec.services.failover.amf.cluster.disks import MOUNT_ONCE
+from aisexec.services.failover.amf.health.backlog import awaits_backlog
 from aisexec.services.failover.amf.health.nodes import end_maintenance
 from aisexec.services.failover.amf.health.progress import are_dependencies_coming
 from aisexec.services.failover.amf.health.replicas import NO_DISK, has_trouble, promote
@@ -301,6 +302,8 @@ def _unassigned(service: ServiceFacts, since: float | None) -> Verdict:
         return Verdict(Health.FAILED, reason, remedy(service.view, service.units) or service.why, since=since)
     is_permitted = table.permits(service.instance.number)
     if not is_permitted and (verdict := awaits_release(service, table.nodes_of(service.group))):
+        return verdict
+    if is_permitted and (verdict := awaits_backlog(service)):
         return verdict
     if is_permitted and not awaits_successor(table, service.group) and (verdict := awaits_score(service)):
         return verdict

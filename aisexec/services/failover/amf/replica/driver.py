@@ -14,10 +14,13 @@ from aisexec.services.failover.amf.drivers.environment import Mode, UnitEnvironm
 from aisexec.services.failover.amf.drivers.ocf import Action
 from aisexec.services.failover.amf.drivers.replicas import Notification
 from aisexec.services.failover.amf.messages import NotifyAgents
+from aisexec.services.failover.amf.positions import database_of
 from aisexec.services.failover.amf.replica.owed_notifications import OwedNotifications
+from aisexec.services.failover.amf.replica.own_last_position import OwnLastPosition
 from aisexec.services.failover.amf.replica.own_view import OwnView
 from aisexec.services.failover.amf.replica.role import Change, ReplicaRole
 from aisexec.services.failover.amf.reports import Current
+from aisexec.services.failover.amf.table.last_position import RECEIPT_WAIT_MAX
 from aisexec.services.failover.amf.table.promotions import Promotion, promotions
 from aisexec.services.failover.amf.table.records import ACTIVE
 
@@ -36,6 +39,9 @@ class ReplicaDriver(AgentDriver):
         """The primaries that the running `prepare` command was told of, or None if no such command runs."""
         self.view = OwnView(env)
         self.owed = OwedNotifications(env)
+        self.last_position = OwnLastPosition(env)
+        self.left_behind: frozenset[int] = frozenset()
+        """The nodes that lack that position, while the demotion waits for them to become stale."""
         self.awaits_first_promotion = False
         """True if the replica has started without a primary, and has had no pre-promote since."""
         self.is_prepared_for_demotion = False
@@ -102,7 +108,8 @@ class ReplicaDriver(AgentDriver):
     def stop_timeout(self, component: Component) -> float:
         is_promoted = self._is_promoted(component)
         demotion = self._timeout(component, "demote", ocf.START_TIMEOUT) if is_promoted else 0.0
-        return demotion + super().stop_timeout(component)
+        receipt = RECEIPT_WAIT_MAX if is_promoted and database_of(component) else 0.0
+        return demotion + receipt + super().stop_timeout(component)
 
     def stop(self, component: Component) -> Task:
         return self._announce_stop(component, super().stop(component))
@@ -161,6 +168,7 @@ class ReplicaDriver(AgentDriver):
         """Promote a replica whose role is PROMOTING."""
         timeout = self._timeout(component, "promote", ocf.START_TIMEOUT)
         self._clear_view(component)
+        self.last_position.withdraw()
         if not (is_announced and self.has_notify_action(component)):
             is_announced = yield from self._notify_before(component, "promote")
         result = yield from self._act(component, Action("promote", timeout), keeps=True)
@@ -176,8 +184,8 @@ class ReplicaDriver(AgentDriver):
         self._role.apply(Change.SUCCEEDED)
         return ""
 
-    def demote(self, component: Component) -> Task:
-        """Demote a replica, which counts as promoted until that has succeeded."""
+    def demote(self, component: Component, await_replicas: Callable[[], Task]) -> Task:
+        """Demote a replica, which counts as promoted until the action and `await_replicas` have ended."""
         yield from self.read_missing_metadata(component)
         # The probe comes first, because some agents demote in the notification.
         can_reach = yield from self._can_reach(component)
@@ -197,6 +205,7 @@ class ReplicaDriver(AgentDriver):
             # Even a server that has died may return before that, as under mysqld_safe.
             self._role.apply(Change.FAILED)
             return problem
+        yield from await_replicas()
         self._forget_primaries(component)
         self._notify_after(component, "demote", is_announced=is_announced)
         self._role.apply(Change.SUCCEEDED)

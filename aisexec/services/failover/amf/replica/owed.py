@@ -1,9 +1,9 @@
 """Tells a replica that its primary has been demoted, and that a lost primary has stopped.
 
-MariaDB's agent applies the relay log in post-demote, so that notification has to precede a promotion. It
-also ends the replication, so it must not reach a replica whose primary may still write. A lost node sends
-no notification, and a restarting daemon misses those that are sent. Each node therefore compares what its
-replica is owed with the table. See docs/internals/replicas.md.
+Agents end the replication in post-demote, and MariaDB's resets the relay log. So that notification has to
+precede a promotion, and must not reach a replica whose primary may still write, or that has not applied all
+that it can get. A lost node sends no notification, and a restarting daemon misses those that are sent. Each
+node therefore compares what its replica is owed with the table. See docs/internals/replicas.md.
 """
 
 from __future__ import annotations
@@ -18,9 +18,13 @@ from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.drivers.replicas import Notification
 from aisexec.services.failover.amf.messages import Wait, WaitReason
+from aisexec.services.failover.amf.replica.backlog import ExtraQueries
+from aisexec.services.failover.amf.replica.failed_checks import FailedChecks
 from aisexec.services.failover.amf.replica.notify import run_notify_action
 from aisexec.services.failover.amf.replica.owed_notifications import END_OF_PRIMARY
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+from aisexec.services.failover.amf.table.last_position import has_applied_all
+from aisexec.services.failover.amf.table.positions import uses_positions
 from aisexec.services.failover.amf.table.promotions import possible_primaries
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.state import has_single_active
@@ -45,6 +49,10 @@ class FormerPrimaries:
         self._on_change = on_change
         self._queued: set[tuple[int, str]] = set()
         """The node and the operation of each owed notification whose action has not ended yet."""
+        self._announced: set[int] = set()
+        """The nodes that have announced their demotion, while the replica is not ready for post-demote."""
+        self._extra_queries = ExtraQueries(unit)
+        self._failed_checks = FailedChecks(unit)
         self._recovery_at: float | None = None
         """When a replica's failure counts as its own, if its primary is still a member and the primary."""
         self._timeouts = 0
@@ -57,8 +65,11 @@ class FormerPrimaries:
         unit = self._unit
         # A replica that is still starting may follow a primary already.
         if not (unit.replica and unit.is_running_standby and unit.agent.has_notify_action(unit.replica)):
+            self._announced.clear()
             return
         self._note_primaries()
+        self._extra_queries.update()
+        self._notify_announced()
         if self._queued:
             self._is_forced |= unit.env.host.table.replica_record(unit.group).forced
         elif not any("demote" in operations for operations in self._owed.current.values()):
@@ -71,6 +82,12 @@ class FormerPrimaries:
     def is_notifying(self) -> bool:
         """True while an owed notification's action runs or is queued."""
         return bool(self._queued)
+
+    @property
+    def delays_promotion(self) -> bool:
+        """True until the replica has had the notifications that `notify` runs or holds back."""
+        is_owed = self._announced or any("demote" in owed for owed in self._owed.current.values())
+        return self.is_notifying or bool(is_owed and not self._has_applied_all)
 
     @property
     def wait(self) -> Wait | None:
@@ -87,6 +104,8 @@ class FormerPrimaries:
             return
         if self._timeouts and (unit.is_winding_down or unit.mode is Mode.STOP):
             return  # a repetition would delay the stop
+        if not self._has_applied_all:
+            return
         table = unit.env.host.table
         for nodeid, operations in self._owed.current.items():
             former = table.ties.units.get((unit.config.group, nodeid))
@@ -106,12 +125,25 @@ class FormerPrimaries:
             return False
         # After a merge, the demoted node may be the second of two primaries.
         if not self._has_primary_besides(nodeid):
-            self._run(nodeid, "demote", is_lost=False)
+            self._announced.add(nodeid)
+            self._notify_announced()
         return True
+
+    def _notify_announced(self) -> None:
+        if self._announced and self._has_applied_all:
+            while self._announced:
+                self._run(self._announced.pop(), "demote", is_lost=False)
+
+    @property
+    def _has_applied_all(self) -> bool:
+        return has_applied_all(self._unit.env.host.table, self._unit.config)
 
     def on_check_failed(self, component: Component, result: Ran) -> None:
         """Delay the recovery of a running replica that may have noticed its primary's crash first."""
         unit = self._unit
+        if uses_positions(unit.env.host.table, unit.group):
+            self._failed_checks.on_check_failed(component, result)
+            return
         has_relay_log = component.promotes and component.known_agent.has_relay_log
         is_running = result.status == ocf.GENERIC_ERROR and not result.timed_out
         if has_relay_log and is_running and unit.takes_notifications and component.name in unit.env.faults:
@@ -122,6 +154,8 @@ class FormerPrimaries:
     def delays_recovery(self) -> bool:
         """Return True while a failed replica may yet get the post-demote that applies its relay log."""
         unit = self._unit
+        if self._failed_checks.delays_recovery():
+            return True
         if self._recovery_at is not None and unit.mode is Mode.RUN and not unit.is_winding_down:
             host = unit.env.host
             primaries = {nodeid for nodeid, owed in self._owed.current.items() if "demote" in owed}
@@ -134,6 +168,8 @@ class FormerPrimaries:
     def reset(self) -> None:
         """Forget the actions, because the guard has stopped everything."""
         self._queued.clear()
+        self._announced.clear()
+        self._failed_checks.reset()
         self._timeouts = 0
         self._is_forced = False
         self._recovery_at = None
@@ -159,7 +195,9 @@ class FormerPrimaries:
     def _note_primaries(self) -> None:
         unit = self._unit
         primaries = possible_primaries(unit.env.host.table, unit.group) - {unit.config.nodeid}
+        self._announced -= primaries  # such a node has been promoted again
         if primaries:
+            self._announced -= set(filter(self._has_primary_besides, self._announced))
             earlier = {
                 nodeid: operations
                 for nodeid, operations in self._owed.current.items()
@@ -171,8 +209,11 @@ class FormerPrimaries:
         """Queue post-`operation`. A lost node has not announced its operations, so pre- comes first."""
         if (nodeid, operation) in self._queued:
             return
-        self._queued.add((nodeid, operation))
         unit = self._unit
+        if operation == "demote" and self._gives_up_backlog:
+            self._owed.discard(nodeid, operation)
+            return
+        self._queued.add((nodeid, operation))
         names = {node.nodeid: node.name for node in unit.env.host.table.cluster.nodes}
         node = names.get(nodeid, str(nodeid))  # an operator may have removed the node
         if is_lost:
@@ -181,6 +222,15 @@ class FormerPrimaries:
             run_notify_action(unit, Notification(node, operation, is_after=False, is_lost=True))
         notification = Notification(node, operation, is_after=True, is_lost=is_lost)
         run_notify_action(unit, notification, partial(self._on_result, nodeid, operation))
+
+    @property
+    def _gives_up_backlog(self) -> bool:
+        """True if an operator has ended the wait for the relay log, which post-demote would begin again."""
+        unit = self._unit
+        state = unit.position.state
+        is_forced = unit.env.host.table.replica_record(unit.group).forced
+        has_backlog = state is not None and state.applied != state.received
+        return is_forced and has_backlog and uses_positions(unit.env.host.table, unit.group)
 
     def _on_result(self, nodeid: int, operation: str, result: Ran) -> None:
         """Count a failed action as done too, because it must not hold up a failover."""

@@ -11,6 +11,7 @@ from aisexec.services.failover.amf.messages import Wait
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.replica import following, going_back
 from aisexec.services.failover.amf.replica.owed import FormerPrimaries
+from aisexec.services.failover.amf.replica.receipt import Receipt
 from aisexec.services.failover.amf.replica.role import Change
 from aisexec.services.failover.amf.replica.switchover import Attempt
 from aisexec.services.failover.amf.runner import waits
@@ -49,7 +50,7 @@ class ReplicaTasks:
         if unit.switchover.attempt in _TRIED:
             return (yield from self._give_up_promotion(replica))
         self._former_primaries.notify()
-        if self._former_primaries.is_notifying:
+        if self._former_primaries.delays_promotion:
             # This can take minutes, in which the plan may change. An exit waits for a sleeping unit.
             unit.set_wait(self._former_primaries.wait)
             yield from self._env.waiter.sleep(following.POLL_INTERVAL)
@@ -109,7 +110,7 @@ class ReplicaTasks:
         """
         unit = self._unit
         unit.checks.pause(replica)
-        problem = yield from unit.agent.demote(replica)
+        problem = yield from unit.agent.demote(replica, Receipt(unit, replica, stops=stops).run)
         self._is_replica_unmonitored = not problem and (stops or self._is_stop_due())
         if not (problem or self._is_replica_unmonitored):
             problem = yield from unit.agent.confirm_demotion(replica)

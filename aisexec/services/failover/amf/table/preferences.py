@@ -25,6 +25,7 @@ from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.failures import by_failures, is_exhausted, start_failure
 from aisexec.services.failover.amf.table.fitness import Choice, by_fitness, by_leader, by_state_disk
+from aisexec.services.failover.amf.table.last_position import by_backlog
 from aisexec.services.failover.amf.table.last_primary import by_last_primary
 from aisexec.services.failover.amf.table.placement import place
 from aisexec.services.failover.amf.table.previous_elections import by_agent_election
@@ -130,7 +131,8 @@ def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan
     choice = by_agent_election(table, group, Choice(units, before, table.scores(group)))
     choice = by_state_disk(table, group, by_leader(table, group, choice))
     choice = by_last_primary(table, group, by_switchover(table, group, choice))
-    units, before, scores = by_failures(table, by_fitness(table, group, choice))
+    choice = by_failures(table, by_fitness(table, group, choice))
+    units, before, scores = by_backlog(table, group, choice)
     if not has_preferences(table, group):
         return Decision(place(group, instances, units, before, scores))
     roles: dict[int, HaState] = {}

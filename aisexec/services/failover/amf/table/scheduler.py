@@ -21,6 +21,7 @@ from aisexec.services.failover.amf.table.demotions import (
 )
 from aisexec.services.failover.amf.table.dependencies import is_active
 from aisexec.services.failover.amf.table.fitness import shortfalls
+from aisexec.services.failover.amf.table.last_position import has_applied_all
 from aisexec.services.failover.amf.table.preferences import Move, Reason, apply_decision, decide
 from aisexec.services.failover.amf.table.previous_elections import correct_scores
 from aisexec.services.failover.amf.table.records import (
@@ -148,6 +149,7 @@ def _issue_next(table: Table, group: Group, instance: int, move: Move | None) ->
     for unit, role in plan.items():
         is_assigned = unit in current and current[unit].role is ACTIVE
         is_free = role is ACTIVE and not is_assigned and not _may_run_elsewhere(table, group, instance, unit)
+        is_free = is_free and has_applied_all(table, table.cluster.units[unit])
         if may_start and is_free and not _may_meet_excluded(table, table.cluster.units[unit]):
             issue(table, instance, unit, ACTIVE)
     # The standbys come last, because they need an active unit to follow.

@@ -25,6 +25,7 @@ from aisexec.services.failover.amf.table.assignments import complete_if_confirme
 from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX, AttributeKey
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.failures import set_failures
+from aisexec.services.failover.amf.table.last_position import LAST_POSITION_PREFIX
 from aisexec.services.failover.amf.table.preferences import note_failure
 from aisexec.services.failover.amf.table.promotions import VIEW_PREFIX
 from aisexec.services.failover.amf.table.records import (
@@ -375,7 +376,7 @@ def repair_unit(table: Table, unit: int) -> None:
 
 def put_attribute(table: Table, key: AttributeKey, value: str | None, time: int, *, if_newer: bool) -> None:
     """Set or delete a node attribute. If it may be a promotion score, reschedule the node's replicas."""
-    if key.name.startswith(VIEW_PREFIX):
+    if key.name.startswith((VIEW_PREFIX, LAST_POSITION_PREFIX)):
         table.mark_units(unit.number for unit in table.ties.replicas)
     may_be_score = not key.persistent or key.name.startswith(SCORE_PREFIX)
     if table.attributes.put(key, value, time, if_newer=if_newer) and may_be_score:

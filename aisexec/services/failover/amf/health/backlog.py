@@ -1,0 +1,67 @@
+"""The verdict on a service whose successor has not applied all that it can get."""
+
+from __future__ import annotations
+
+from aisexec.config.types.cluster import Unit
+from aisexec.services.failover.amf.health.replicas import promote
+from aisexec.services.failover.amf.health.service_facts import ServiceFacts, list_units
+from aisexec.services.failover.amf.health.targets import remedy
+from aisexec.services.failover.amf.health.view import Verdict
+from aisexec.services.failover.amf.table.last_position import has_backlog, includes, may_lack_last_position
+from aisexec.services.failover.amf.table.positions import final, has_reported_final, uses_positions
+from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec_ipc.status.advice import Act, Advice, Condition, Fact, act
+from aisexec_ipc.status.health import Health
+
+
+def awaits_backlog(service: ServiceFacts) -> Verdict | None:
+    """Return a verdict if the promotion waits for a relay log, or for the last primary's last writes."""
+    table = service.table
+    group = service.group
+    if not uses_positions(table, group):
+        return None
+    current = (unit for unit in service.present if table.data_state(group, unit.nodeid) is DataState.CURRENT)
+    usable = [unit for unit in current if table.is_in_service(unit) and has_reported_final(table, unit)]
+    complete = [unit for unit in usable if not may_lack_last_position(table, unit)]
+    if usable and not complete:
+        return _lacks_last_writes(service, usable)
+    states = {unit.number: state for unit in complete if (state := final(table, unit))}
+    for unit in complete:
+        state = states.get(unit.number)
+        if state is None or not has_backlog(table, unit):
+            continue
+        if all(includes(unit, state.received, other.received) for other in states.values()):
+            return _applies(service, unit)
+    return None
+
+
+def _last_primary(service: ServiceFacts) -> list[Unit]:
+    last = service.table.replica_record(service.group).primary
+    return [unit for unit in service.units if unit.nodeid == last]
+
+
+def _applies(service: ServiceFacts, unit: Unit) -> Verdict:
+    state = final(service.table, unit)
+    assert state is not None
+    reason = f"Its promotion on {unit.label} waits until that replica has applied its relay log."
+    if state.is_applying:
+        cure = "if this lasts, end what holds up the replica, such as a backup's lock"
+    else:
+        reason += f" Its SQL thread has stopped{': ' * bool(state.error)}{state.error.rstrip('.')}."
+        # Once both threads are stopped, starting one of them deletes the relay log.
+        cure = "remove the cause and run START SLAVE SQL_THREAD, but neither STOP SLAVE nor a restart"
+    reason += " A forced promotion loses the rest of that log."
+    advice = Advice.of(act(Act.REMOVE_CAUSE, unit.label, subject=cure))
+    advice |= remedy(service.view, _last_primary(service))
+    advice |= Advice.of(promote(service.group, unit, given=Condition(Fact.NEWEST, (unit.node,))))
+    return Verdict(Health.FAILED, reason, advice, in_transition=state.is_applying)
+
+
+def _lacks_last_writes(service: ServiceFacts, units: list[Unit]) -> Verdict:
+    last = _last_primary(service)
+    name = service.view.named([service.table.replica_record(service.group).primary])
+    reason = f"No replica is promoted, because {list_units(units)} may lack the last writes of {name}."
+    forced = promote(service.group, units[0], given=Condition(Fact.DATA_LOST, (name,)))
+    is_coming = any(unit in service.present and service.table.is_in_service(unit) for unit in last)
+    advice = remedy(service.view, last) | Advice.of(forced)
+    return Verdict(Health.FAILED, reason, advice, in_transition=is_coming)

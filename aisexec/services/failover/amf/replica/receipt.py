@@ -1,0 +1,146 @@
+"""The end of a demotion: the primary publishes its last position, and waits until its replicas have that.
+
+The wait is part of the demotion, so the server keeps running, the replicas stop only afterwards, and the node
+may still make a replica stale. See docs/internals/replicas.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from aisexec.config.types.cluster import Component, Unit
+from aisexec.services.failover.amf.drivers.dispatcher import Task
+from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.replica.poller import ANSWER_TIME
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+from aisexec.services.failover.amf.table.last_position import RECEIPT_WAIT_MAX, includes
+from aisexec.services.failover.amf.table.positions import reported, uses_positions
+from aisexec.services.failover.amf.table.records import NONE, STOP_ANNOUNCED
+from aisexec.totem.types import LOG_WARNING
+
+POLL_INTERVAL: Final = 0.02
+"""Seconds between two looks at the latest answers. The service is down meanwhile."""
+
+ANSWER_WAIT_MAX: Final = 2 * ANSWER_TIME
+"""The seconds for a running query and the last one. Without an answer, the demotion counts as a loss."""
+
+GAIN_WAIT_MAX: Final = 5.0
+"""The seconds after which a replica that has received nothing more is given up."""
+
+LINK_WAIT_MAX: Final = 1.0
+"""The same for a replica that does not follow. Its report may be older than the demotion."""
+
+RECORD_WAIT_MAX: Final = 1.0
+"""The seconds, within RECEIPT_WAIT_MAX, for the delivery of the record in which replicas are stale."""
+
+
+class Receipt:
+    """One demoted primary's wait. `stops` says that its server stops afterwards."""
+
+    def __init__(self, unit: LocalUnit, replica: Component, *, stops: bool) -> None:
+        self._unit = unit
+        self._replica = replica
+        self._stops = stops
+        self._gains: dict[int, tuple[str | None, float]] = {}
+        """What each replica's node has reported as received, and since when."""
+
+    def run(self) -> Task:
+        """Run after a demote action that has succeeded."""
+        unit = self._unit
+        if not self._is_sound:
+            return
+        deadline = self._now + RECEIPT_WAIT_MAX - RECORD_WAIT_MAX
+        position = yield from self._ask()
+        if position is None or not self._is_sound:
+            return
+        unit.agent.last_position.publish(position)
+        yield from self._wait(lambda: self._is_any_gaining(position), deadline)
+        if self._may_wait:
+            yield from self._leave_behind(position)
+
+    @property
+    def _now(self) -> float:
+        return self._unit.env.host.context.now
+
+    @property
+    def _is_sound(self) -> bool:
+        """True for the record's primary, unless it has failed, or its node has to stop everything at once."""
+        unit = self._unit
+        host = unit.env.host
+        if host.mode is Mode.STOP or unit.records.is_removed or self._replica.name in unit.env.faults:
+            return False
+        is_recorded = host.table.replica_record(unit.group).primary == unit.config.nodeid
+        return uses_positions(host.table, unit.group) and is_recorded
+
+    @property
+    def _may_wait(self) -> bool:
+        """False also once a move has been given up, because this replica is then promoted again."""
+        return self._is_sound and (self._stops or not self._unit.is_assigned_active)
+
+    def _wait(self, is_pending: Callable[[], bool], deadline: float) -> Task:
+        while self._may_wait and is_pending() and self._now + POLL_INTERVAL < deadline:
+            yield from self._unit.env.waiter.sleep(POLL_INTERVAL)
+
+    def _ask(self) -> Task:
+        """Return the position of the server if that accepts no more writes, and otherwise None."""
+        unit = self._unit
+        poller = unit.position
+        asked_at = self._now
+        poller.refresh()
+        # Unlike `Poller.fresh`, this wait ends when the node has to stop everything.
+        yield from self._wait(lambda: poller.answer.began_at < asked_at, asked_at + ANSWER_WAIT_MAX)
+        state = poller.state if poller.answer.began_at >= asked_at else None
+        if state is not None and not state.is_writable:
+            return state.applied
+        if self._may_wait:
+            cause = "its server still accepts writes" if state else poller.answer.problem or "no answer"
+            text = f"The demotion of {unit.group.label} waits for no replica"
+            unit.env.host.context.log(LOG_WARNING, f"{text}, because its last position is unknown: {cause}")
+        return None
+
+    def _lacking(self, position: str) -> list[Unit]:
+        """Return the current replicas that run, and whose reports do not show the position as received."""
+        unit = self._unit
+        table = unit.env.host.table
+        nodes = (table.replica_record(unit.group).current & table.present) - {unit.config.nodeid}
+        found = []
+        for number, assignment in table.assignments_of(unit.group):
+            other = table.cluster.units[number]
+            runs = assignment.role is not NONE and table.units[number].presence not in STOP_ANNOUNCED
+            state = reported(table, other)
+            if other.nodeid in nodes and runs and not (state and includes(other, state.received, position)):
+                found.append(other)
+        return found
+
+    def _is_any_gaining(self, position: str) -> bool:
+        is_gaining = False
+        for other in self._lacking(position):
+            state = reported(self._unit.env.host.table, other)
+            received = state.received if state else None
+            known = self._gains.get(other.nodeid)
+            if known is None or received not in (None, known[0]):
+                known = self._gains[other.nodeid] = received, self._now
+            patience = GAIN_WAIT_MAX if state is None or state.is_following else LINK_WAIT_MAX
+            is_gaining |= self._now < known[1] + patience
+        return is_gaining
+
+    def _leave_behind(self, position: str) -> Task:
+        """Have the replicas made stale that are known to lack the position."""
+        unit = self._unit
+        behind = [other for other in self._lacking(position) if reported(unit.env.host.table, other)]
+        if not behind:
+            return
+        names = ", ".join(other.node for other in behind)
+        text = f"The last writes of {unit.group.label} have not reached {names}"
+        unit.env.host.context.log(LOG_WARNING, f"{text}, whose data is out of date; check the replication")
+        nodes = unit.agent.left_behind = frozenset(other.nodeid for other in behind)
+
+        def is_any_current() -> bool:
+            return not nodes.isdisjoint(unit.env.host.table.replica_record(unit.group).current)
+
+        try:
+            unit.neighbours.on_switchover()
+            yield from self._wait(is_any_current, self._now + RECORD_WAIT_MAX)
+        finally:
+            unit.agent.left_behind = frozenset()

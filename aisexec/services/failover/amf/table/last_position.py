@@ -1,0 +1,135 @@
+"""The position at which a demoted primary has ended, and whether a replica has applied all that it can get.
+
+The primary's node publishes that position as a persistent cluster attribute, so a shutdown does not look like
+a loss. See docs/internals/replicas.md.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.positions import Order, database_of
+from aisexec.services.failover.amf.table.attributes import AttributeKey
+from aisexec.services.failover.amf.table.fitness import Choice
+from aisexec.services.failover.amf.table.positions import final, has_reported_final, reported, uses_positions
+from aisexec.services.failover.amf.table.records import ACTIVE, NONE, QUIESCED, STANDBY
+from aisexec.services.failover.amf.table.replica_record import EPOCH, DataState, ReplicaRecord
+from aisexec.services.failover.amf.table.state import Table
+
+LAST_POSITION_PREFIX: Final = "aisexec-ended-"
+
+RECEIPT_WAIT_MAX: Final = 30.0
+"""The most seconds that a demoted primary waits until its replicas have received its last position."""
+
+
+def last_position_key(group: Group, nodeid: int) -> AttributeKey:
+    """Return the key of the attribute in which a node publishes its last position as a primary."""
+    return AttributeKey(0, f"{LAST_POSITION_PREFIX}{nodeid}-{group.label}", persistent=True)
+
+
+def last_position_text(record: ReplicaRecord, position: str) -> str:
+    """Return the value of that attribute. The next epoch of the record makes it void."""
+    return f"{record.version // EPOCH} {position}"
+
+
+def last_position(table: Table, group: Group) -> str | None:
+    """Return where the record's primary has ended, or None unless it was demoted as a sound primary."""
+    if not uses_positions(table, group):
+        return None
+    record = table.replica_record(group)
+    text = table.attributes.value(last_position_key(group, record.primary)) or ""
+    prefix = last_position_text(record, "")
+    return text.removeprefix(prefix) if text.startswith(prefix) else None
+
+
+def receipt_time(table: Table) -> float:
+    """Return the seconds that a demotion may take besides the agent's actions, which members report."""
+    groups = (table.cluster.groups[unit.group] for unit in table.ties.replicas)
+    return RECEIPT_WAIT_MAX if any(uses_positions(table, group) for group in groups) else 0.0
+
+
+def _compare(unit: Unit, position: str, other: str) -> Order:
+    database = database_of(unit.replica) if unit.replica else None
+    assert database is not None, "the caller has tested `uses_positions`"
+    return database.compare(position, other)
+
+
+def includes(unit: Unit, position: str, other: str) -> bool:
+    """Return True if a position of the unit's database has all writes of another one."""
+    return _compare(unit, position, other).has_all
+
+
+def _is_exempt(table: Table, unit: Unit) -> bool:
+    """Return True for the last primary, and for the replica that an operator has chosen."""
+    group = table.cluster.groups[unit.group]
+    if not uses_positions(table, group):
+        return True
+    record = table.replica_record(group)
+    return unit.nodeid == record.primary or (record.forced and unit.nodeid in record.current)
+
+
+def may_lack_last_position(table: Table, unit: Unit) -> bool:
+    """Return True if there is a last position, and the replica's report does not show it as received.
+
+    A restart of Redis can end the history in which offsets compare. The record alone then decides.
+    """
+    last = last_position(table, table.cluster.groups[unit.group])
+    if last is None or _is_exempt(table, unit):
+        return False
+    state = reported(table, unit)
+    return state is None or _compare(unit, state.received, last) in (Order.BEHIND, Order.DIVERGED)
+
+
+def has_backlog(table: Table, unit: Unit) -> bool:
+    """Return True if a replica is known to have received writes that it has not applied."""
+    state = None if _is_exempt(table, unit) else reported(table, unit)
+    return state is not None and state.applied != state.received
+
+
+def has_applied_all(table: Table, unit: Unit) -> bool:
+    """Return True if a replica may get post-demote and be promoted, once its primary has ended."""
+    if _is_exempt(table, unit):
+        return True
+    assert unit.replica is not None
+    if unit.replica.known_agent.has_relay_log and (final(table, unit) is None or has_backlog(table, unit)):
+        return False
+    return not may_lack_last_position(table, unit)
+
+
+def by_backlog(table: Table, group: Group, choice: Choice) -> Choice:
+    """Plan no successor until the best one has applied all that it can get.
+
+    The replicas stay standbys meanwhile, so a last primary that returns can start and take over instead.
+    """
+    if not uses_positions(table, group) or any(map(table.may_be_active, group.units)):
+        return choice
+    units = table.cluster.units
+    before = {instance: dict(roles) for instance, roles in choice.before.items()}
+    for roles in before.values():
+        for number, role in roles.items():
+            if role is ACTIVE and not _stays_target(table, units[number]):
+                roles[number] = STANDBY
+    offered = ((number, score) for number, score in (choice.scores or {}).items() if number in choice.units)
+    scores = {number: score for number, score in offered if not _is_passed_over(table, units[number])}
+    highest = max(scores.values(), default=0)
+    best = (number for number, score in scores.items() if score == highest)
+    return Choice(choice.units, before, {one: highest for one in best if has_applied_all(table, units[one])})
+
+
+def _is_passed_over(table: Table, unit: Unit) -> bool:
+    return has_reported_final(table, unit) and may_lack_last_position(table, unit)
+
+
+def _stays_target(table: Table, unit: Unit) -> bool:
+    """Return True if a planned successor is ready, or may catch up while the demoted primary still runs."""
+    group = table.cluster.groups[unit.group]
+    if table.data_state(group, unit.nodeid) is DataState.STALE:
+        return False
+    if has_applied_all(table, unit) or not has_reported_final(table, unit):
+        return True
+    source = table.ties.units.get((group.number, table.replica_record(group).primary))
+    if source is None or source.nodeid not in table.present:
+        return False
+    roles = {has.role for has in table.unit_assignments[source.number].values()} - {NONE}
+    return QUIESCED in roles or (bool(roles) and last_position(table, group) is not None)
