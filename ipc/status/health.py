@@ -196,6 +196,8 @@ class ServiceHealth(_Advised):
     """For each planned stop that takes long, a sentence with its limit and the way to end a hung unit."""
     attributes: dict[str, dict[str, str]] = field(default_factory=dict, kw_only=True, hash=False)
     """The node attributes that the agents of its replicas have set, by node name and attribute name."""
+    lag: dict[str, dict[str, int]] = field(default_factory=dict, kw_only=True, hash=False)
+    """By node name, the seconds by which what a replica has `received` and `applied` is behind."""
     degraded_as_planned: bool = field(default=False, kw_only=True)
     """True if it is degraded only because it lacks the nodes that are `off_as_planned`."""
 

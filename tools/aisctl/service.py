@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import click
@@ -88,7 +88,13 @@ def show(service: str) -> None:
         for unit in units
     ]
     lines = output.table(("NODE", "ROLE", "STEPS", "NOTE"), table).split("\n")
+    if lags := [_lag_row(node, lag) for verdict in health for node, lag in verdict.lag.items()]:
+        lines += ["", *output.table(("REPLICA", "RECEIVE LAG", "APPLY LAG"), lags).split("\n")]
     print_lines([*service_lines(health, time.time()), Line(""), *map(Line, lines)])
+
+
+def _lag_row(node: str, lag: Mapping[str, int]) -> tuple[str, str, str]:
+    return node, f"{lag['received']} s", f"{lag['applied']} s"
 
 
 def _units(rows: Sequence[Row], instances: Sequence[Row]) -> Iterator[dict[str, Any]]:

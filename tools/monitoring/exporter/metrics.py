@@ -137,6 +137,12 @@ def _roles(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
             yield from (((plain(service.name), plain(node), role), 1) for node in dict.fromkeys(nodes))
 
 
+def _lags(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
+    for service in reading.health.services:
+        for node, lag in service.lag.items():
+            yield from (((plain(service.name), plain(node), stage), lag[stage]) for stage in lag)
+
+
 def _parts(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
     """Yield the seconds for which each component has been starting or stopping."""
     rows = reading.waiting.services
@@ -271,6 +277,13 @@ FACTS: Final = (
         ("service", "name", "role"),
         "Always 1; the labels name a service, a node, and the service's role there (active or standby)",
         _roles,
+    ),
+    Fact(
+        "service_replica_lag_seconds",
+        ("service", "name", "stage"),
+        "Seconds for which the primary has had writes that a MariaDB or Redis replica has not received or not"
+        " applied, as the `stage` label says; the metric exists only while both positions are known",
+        _lags,
     ),
     Fact(
         "service_waits_seconds",

@@ -8,6 +8,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Kind, Node, Unit
 from aisexec.services.failover.amf.admin.why_replicas import data_note
+from aisexec.services.failover.amf.health.following import following_problem
 from aisexec.services.failover.amf.health.replicas import replica_problem
 from aisexec.services.failover.amf.messages import FIT, TroubleCause
 from aisexec.services.failover.amf.names import short_name
@@ -111,9 +112,13 @@ def _unfitness(table: Table, unit: Unit) -> str:
 def _note(table: Table, unit: Unit, assignment: Assignment) -> str:
     is_standby_replica = unit.replica is not None and assignment.role is STANDBY and assignment.done
     lacks_score = is_standby_replica and table.score(unit) is None and replica_problem(table, unit)
-    is_barred = lacks_score or (is_standby_replica and data_note(table, unit))
+    is_barred = lacks_score or (is_standby_replica and _data_problem(table, unit))
     unpromotable = "cannot take over now" if is_barred else ""
     return "; ".join(filter(None, (_unfitness(table, unit), unpromotable, current_note(table, unit))))
+
+
+def _data_problem(table: Table, unit: Unit) -> str:
+    return data_note(table, unit) or following_problem(table, unit)
 
 
 def _component_rows(unit: Unit, assignment: Assignment, step: PendingStep | None) -> Iterator[Row]:

@@ -12,6 +12,8 @@ from aisexec.services.failover.amf.admin.status import current_note
 from aisexec.services.failover.amf.admin.why_placed import why_placed
 from aisexec.services.failover.amf.admin.why_replicas import data_note, why_not_promoted
 from aisexec.services.failover.amf.admin.why_unfit import why_unfit
+from aisexec.services.failover.amf.health.following import following_problem
+from aisexec.services.failover.amf.health.replicas import is_standby
 from aisexec.services.failover.amf.names import EntityRef, in_words, units_of
 from aisexec.services.failover.amf.table.failures import start_failure
 from aisexec.services.failover.amf.table.fitness import shortfalls
@@ -147,7 +149,8 @@ def _describe_unit(table: Table, unit: Unit, now: int, instance: Instance | None
         text = "; ".join(obstacles) or "could take over"
     if not any(assignment.may_be_active for assignment in roles):
         doubt = takeover_doubt(table, unit) if unit.nodeid in table.present else ""
-        for note in filter(None, (data_note(table, unit), doubt)):
+        following = following_problem(table, unit) if is_standby(table, unit) else ""
+        for note in filter(None, (data_note(table, unit), following, doubt)):
             text = note if text == "could take over" else f"{text}; {note}"
     note = current_note(table, unit) if roles else state.note
     if note and (state.presence is Presence.TERMINATION_FAILED or note not in text):

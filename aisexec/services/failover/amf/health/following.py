@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Group, Unit
@@ -15,6 +16,7 @@ from aisexec.services.failover.amf.table.positions import (
 )
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Presence
 from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Step, act, aisctl, configure
 
 HOOK: Final = 'on_active = mariadb -e "set global innodb_flush_log_at_trx_commit = 3"'
@@ -61,7 +63,9 @@ def replica_cause(table: Table, unit: Unit) -> Cause:
         return Cause(text, _fix(unit, resume), report.is_joining)
     if not follows(table, unit):
         text = f"its replica does not follow the primary on {primary.label}{_in_brackets(state.link_error)}"
-        advice = Advice.of(_check_link(unit, primary), _restart(group, unit))
+        # If the primary has crashed, the replica's relay log may have the only copy of a write.
+        restart = [] if reported(table, primary) is None else [_restart(group, unit)]
+        advice = Advice.of(_check_link(unit, primary), *restart)
         return Cause(text, advice, report.is_joining or report.primary != primary.nodeid)
     if report.is_behind:
         text = f"its replica lacks writes that the primary on {primary.label} had {report.lag} s ago"
@@ -87,14 +91,23 @@ def primary_cause(table: Table, unit: Unit) -> Cause:
     return NO_CAUSE
 
 
-def is_catching_up(table: Table, unit: Unit) -> bool:
-    """Return True if a stale replica follows the primary, and nothing is known to keep it stale."""
+def unknown_primary(table: Table, unit: Unit) -> Cause:
+    """Return the cause if a primary's query has failed. No replica can become current then."""
+    cause = primary_cause(table, unit)
+    return NO_CAUSE if cause.is_passing or reported(table, unit) is not None else cause
+
+
+def is_settling(table: Table, unit: Unit, bad_disks: Container[int]) -> bool:
+    """Return True if a running server's next queries should end a cause, or make its replica current."""
     group = table.cluster.groups[unit.group]
-    if not (uses_positions(table, group) and follows(table, unit)) or following_problem(table, unit):
+    primary = primary_of(table, group) if uses_positions(table, group) else None
+    if primary is None or table.units[unit.number].presence is not Presence.INSTANTIATED:
         return False
-    primary = primary_of(table, group)
-    is_judged = primary is not None and reported(table, primary) is not None
-    return is_judged and table.data_state(group, unit.nodeid) is DataState.STALE
+    cause = primary_cause(table, unit) if unit is primary else replica_cause(table, unit)
+    if cause.text or table.data_state(group, unit.nodeid) is not DataState.STALE:
+        return cause.is_passing
+    is_record_frozen = primary.nodeid in bad_disks or table.is_stalled(primary)
+    return not (is_record_frozen or table.is_barred_by_agent(unit) or reported(table, primary) is None)
 
 
 def lags(table: Table, group: Group) -> dict[str, dict[str, int]]:

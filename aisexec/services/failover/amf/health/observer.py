@@ -160,6 +160,7 @@ class Observer:
             history=self._history,
             wall_time=self._context.wall_time / 1e9,
             down_since=status.down_since,
+            bad_disks=frozenset(self._disks.faults),
             disagreeing=frozenset(status.disagreeing),
             stuck=stuck_members(status, ledger),
             is_leader_key_blocked=self.notices.is_leader_key_blocked,

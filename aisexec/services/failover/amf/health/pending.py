@@ -9,11 +9,11 @@ from collections.abc import Iterable, Iterator, Set
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.health.following import is_settling
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.table.fitness import is_unreported
 from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.records import Phase
-from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Presence
 from aisexec_ipc.status.advice import WAIT
 from aisexec_ipc.status.health import Health, ServiceHealth, abbreviate
@@ -39,11 +39,12 @@ def pending_work(
     if table.cluster.units and (unreported := table.unreported - view.stuck.keys()):
         yield f"{view.named(unreported)} to report what runs there"
     others = ((group, health) for group, health in services if not health.in_transition)
-    if names := [health.name for group, health in others if _has_work(table, group, health)]:
+    if names := [health.name for group, health in others if _has_work(view, group, health)]:
         yield f"{abbreviate(names)} to settle on all nodes"
 
 
-def _has_work(table: Table, group: Group, health: ServiceHealth) -> bool:
+def _has_work(view: View, group: Group, health: ServiceHealth) -> bool:
+    table = view.table
     if table.may_assign and table.phase is Phase.WORKING and group.number in table.dirty_groups:
         return True
     all_units = (table.cluster.units[number] for number in group.units)
@@ -52,11 +53,12 @@ def _has_work(table: Table, group: Group, health: ServiceHealth) -> bool:
         return True
     # The health rules have already decided that such a service does not recover by itself.
     is_blocked = health.state in (Health.FAILED, Health.UNKNOWN)
-    return not is_blocked and any(_is_awaited(table, unit) for unit in units)
+    return not is_blocked and any(_is_awaited(view, unit) for unit in units)
 
 
-def _is_awaited(table: Table, unit: Unit) -> bool:
+def _is_awaited(view: View, unit: Unit) -> bool:
     """Return True if the scheduler waits for an answer that the unit's node is able to give."""
+    table = view.table
     state = table.units[unit.number]
     has_fault = state.fault or state.presence in _FAILED or unit.number in table.troubles
     is_frozen = table.is_in_maintenance(unit.nodeid) or unit.group in table.maintained
@@ -64,4 +66,6 @@ def _is_awaited(table: Table, unit: Unit) -> bool:
         return False
     if not all(assignment.done for assignment in table.unit_assignments[unit.number].values()):
         return True
-    return is_untold(table, unit) or (is_unreported(table, unit) and table.is_in_service(unit))
+    if is_untold(table, unit) or is_settling(table, unit, view.bad_disks):
+        return True
+    return is_unreported(table, unit) and table.is_in_service(unit)

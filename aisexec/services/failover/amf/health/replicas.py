@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.health.following import following_problem, replica_cause
 from aisexec.services.failover.amf.messages import TroubleCause
 from aisexec.services.failover.amf.table.previous_elections import election_problem, elects_by_gtid
 from aisexec.services.failover.amf.table.promotions import is_untold
@@ -41,6 +42,8 @@ def replica_problem(table: Table, unit: Unit) -> str:
     group = table.cluster.groups[unit.group]
     if is_untold(table, unit) and table.data_state(group, unit.nodeid) is DataState.STALE:
         return UNTOLD
+    if is_standby(table, unit) and not is_barred(table, unit) and (problem := following_problem(table, unit)):
+        return UNTOLD if is_untold(table, unit) else problem
     if unit.number in (table.scores(group) or ()):
         return ""
     if is_barred(table, unit):
@@ -61,7 +64,7 @@ def repair_replica(table: Table, unit: Unit) -> Advice:
         return Advice.of(act(Act.REPAIR_DISK, unit.label))
     is_late = has_trouble(table, unit, TroubleCause.NOT_FOLLOWING) or is_untold(table, unit)
     if unit.replica is None or not (is_late or is_barred(table, unit)):
-        return NO_ADVICE
+        return replica_cause(table, unit).advice if is_standby(table, unit) else NO_ADVICE
     read = read_database_log(unit)
     restart = aisctl("service", "restart", f"{table.cluster.groups[unit.group].label}/{unit.label}")
     return Advice.of(read, restart) if is_late else Advice.of(read)

@@ -16,6 +16,7 @@ from aisexec.services.failover.amf.health import service_failed as failed
 from aisexec.services.failover.amf.health import service_stopped as stopped
 from aisexec.services.failover.amf.health import service_unknown as unknown
 from aisexec.services.failover.amf.health.findings import first_finding, unless_unsafe
+from aisexec.services.failover.amf.health.following import lags
 from aisexec.services.failover.amf.health.progress import with_progress
 from aisexec.services.failover.amf.health.replicas import replica_problem
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, latest_time
@@ -105,6 +106,7 @@ def _health_by_table(service: ServiceFacts, verdict: Verdict | None = None) -> S
         in_transition=verdict.in_transition,
         advice=verdict.advice,
         failures={unit.label: counts[unit.number] for unit in service.present if unit.number in counts},
+        lag=lags(service.table, service.group),
         degraded_as_planned=verdict.state is Health.DEGRADED and _is_degraded_as_planned(service, problems),
     )
 

@@ -6,8 +6,9 @@ from typing import Final
 
 from aisexec.config.types.cluster import Redundancy, Unit
 from aisexec.config.types.disks import DISK_REMEDY
+from aisexec.services.failover.amf.health.following import primary_cause, replica_cause, unknown_primary
 from aisexec.services.failover.amf.health.nodes import end_maintenance
-from aisexec.services.failover.amf.health.replicas import UNSCORED, UNTOLD, repair_replica
+from aisexec.services.failover.amf.health.replicas import UNSCORED, UNTOLD, is_standby, repair_replica
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, list_problems, list_units
 from aisexec.services.failover.amf.health.targets import NO_VOTE, clear_unit, remedy, repair_shortfall
 from aisexec.services.failover.amf.health.view import Verdict
@@ -77,6 +78,8 @@ def _at_risk(service: ServiceFacts, unit: Unit) -> Verdict | None:
     if table.is_in_maintenance(unit.nodeid):
         reason = f"{unit.label} is in maintenance, so the service is neither restarted nor moved."
         return Verdict(Health.DEGRADED, reason, end_maintenance(view, unit.nodeid or view.nodeid))
+    if (cause := unknown_primary(table, unit)).text:
+        return Verdict(Health.DEGRADED, f"On {unit.label}, {cause.text}.", cause.advice)
     return None
 
 
@@ -184,7 +187,13 @@ def _unfenceable(service: ServiceFacts) -> Verdict | None:
 
 def impaired(service: ServiceFacts) -> Verdict | None:
     """Return a verdict for the remaining faults, such as those of a standby."""
-    return _may_be_split(service) or _faulty_unit(service) or _changing_roles(service) or _untold(service)
+    return (
+        _may_be_split(service)
+        or _faulty_unit(service)
+        or _changing_roles(service)
+        or _untold(service)
+        or _faulty_server(service)
+    )
 
 
 def _may_be_split(service: ServiceFacts) -> Verdict | None:
@@ -230,4 +239,15 @@ def _untold(service: ServiceFacts) -> Verdict | None:
     for unit in service.present:
         if is_untold(service.table, unit):
             return Verdict(Health.DEGRADED, f"On {unit.label}, {UNTOLD}.", service.why, in_transition=True)
+    return None
+
+
+def _faulty_server(service: ServiceFacts) -> Verdict | None:
+    """Return a verdict if a position shows a fault, such as that of one replica among several."""
+    table = service.table
+    causes = [(unit, replica_cause(table, unit)) for unit in service.present if is_standby(table, unit)]
+    causes += [(unit, primary_cause(table, unit)) for unit in service.active]
+    for unit, cause in sorted(causes, key=lambda pair: pair[1].is_passing):
+        if cause.text:
+            return Verdict(Health.DEGRADED, f"On {unit.label}, {cause.text}.", cause.advice)
     return None

@@ -121,6 +121,8 @@ class View:
     """The current Unix time."""
     down_since: Mapping[str, float]
     """The Unix time at which each service that should work has ceased to, by the DN of its instance."""
+    bad_disks: frozenset[int]
+    """The nodes that cannot write to their state directories."""
     disagreeing: frozenset[int]
     """The members whose checksum of assignments differs from this node's."""
     stuck: Mapping[int, Obstacle]

@@ -80,5 +80,5 @@ def on_report(table: Table, report: PositionReport, sender: int) -> None:
 
 def _outline(report: PositionReport) -> object:
     """Return the parts of a report that do not change with each write."""
-    servers = [(one.is_following, one.is_applying, one.is_writable, one.run) for one in report.state]
+    servers = [one._replace(received="", applied="", unwaited=0) for one in report.state]
     return servers, report.primary, report.is_behind, report.diverged
