@@ -197,7 +197,7 @@ class FormerPrimaries:
         primaries = possible_primaries(unit.env.host.table, unit.group) - {unit.config.nodeid}
         self._announced -= primaries  # such a node has been promoted again
         if primaries:
-            self._announced -= set(filter(self._has_primary_besides, self._announced))
+            self._announced = {nodeid for nodeid in self._announced if not self._has_primary_besides(nodeid)}
             earlier = {
                 nodeid: operations
                 for nodeid, operations in self._owed.current.items()
