@@ -37,6 +37,7 @@ from aisexec.services.failover.amf.cluster.coordinator import Coordinator
 from aisexec.services.failover.amf.cluster.failback import FailbackTimers
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.old_guards import OldGuards
+from aisexec.services.failover.amf.cluster.planned_moves import PlannedMoves
 from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
 from aisexec.services.failover.amf.cluster.restart_moves import RestartMoves
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
@@ -175,6 +176,7 @@ class Amf(Service):
         )
         self._old_guards = OldGuards(status, local)
         self._failback = FailbackTimers(context, status, send)
+        self._moves = moves = PlannedMoves(status, local, send)
 
         # The calls of OCF agents and SA-aware components.
         self._attributes: AttributeRequests = AttributeRequests(context, status, send, self._replicas, local)
@@ -188,8 +190,9 @@ class Amf(Service):
         """The health model, for status, metrics and alerts."""
         self._dlm_fencing = DlmFencing(context, status, takeover)
         self.commands = Commands(
-            context, status, send, takeover, self.health, self._dlm_fencing, history, local.with_defaults
-        )
+            context, status, send, takeover, self.health, self._dlm_fencing, history, local.with_defaults,
+            moves,
+        )  # fmt: skip
         self._notifications = Notifications(context, publisher, history)
         self._outages = Outages(context, status, self.health.state_times)
 
@@ -205,6 +208,7 @@ class Amf(Service):
             supervisor=self._supervisor,
             coordinator=self._coordinator,
             replicas=self._replicas,
+            moves=moves,
             old_guards=self._old_guards,
             attributes=self._attributes,
             commands=self.commands,
@@ -277,6 +281,7 @@ class Amf(Service):
         self._takeover.update_ledger(may_run_unleased=self._supervisor.may_run_unleased)
         self._coordinator.update()
         self._takeover.release()
+        self._moves.update()
         self._old_guards.update()
         self.checksums.update()
         if has_new_mode:

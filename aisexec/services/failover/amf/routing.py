@@ -15,6 +15,7 @@ from aisexec.services.failover.amf.cluster.checksums import Checksums
 from aisexec.services.failover.amf.cluster.coordinator import Coordinator
 from aisexec.services.failover.amf.cluster.node_reports import NodeReport
 from aisexec.services.failover.amf.cluster.old_guards import OldGuards
+from aisexec.services.failover.amf.cluster.planned_moves import PlannedMoves
 from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.supervisor import Supervisor
@@ -40,6 +41,8 @@ from aisexec.services.failover.amf.messages import (
     NodeRunning,
     NotifyAgents,
     OldGuardMounts,
+    PositionQueried,
+    QueryPositions,
     ReleaseNode,
     ReleaseUnit,
     ReloadApplied,
@@ -78,6 +81,7 @@ class Router:
     supervisor: Supervisor
     coordinator: Coordinator
     replicas: ReplicaKeeper
+    moves: PlannedMoves
     old_guards: OldGuards
     attributes: AttributeRequests
     commands: Commands
@@ -135,6 +139,8 @@ class Router:
             # Messages on behalf of operators and OCF agents.
             case AdminCommand():
                 self._on_admin_command(sender, message, time)
+            case QueryPositions() | PositionQueried():
+                self.moves.on_message(message)
             case AdminState():
                 self._on_admin_state(sender, message)
             case SetAttribute() | RestoreAttribute():

@@ -11,6 +11,7 @@ from aisexec.services.base.service import Client, Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.admin.dlm_fencing import DlmFencing
 from aisexec.services.failover.amf.admin.history import Listing, record_command
+from aisexec.services.failover.amf.admin.level_targets import LevelTargets
 from aisexec.services.failover.amf.admin.operations import (
     Verdict,
     confirms_setting,
@@ -25,6 +26,7 @@ from aisexec.services.failover.amf.admin.status import status_rows
 from aisexec.services.failover.amf.admin.untold_targets import ReplicaWait
 from aisexec.services.failover.amf.admin.what_if import what_if
 from aisexec.services.failover.amf.admin.why import why
+from aisexec.services.failover.amf.cluster.planned_moves import PlannedMoves
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.observer import Observer
@@ -81,7 +83,9 @@ class Commands:
         dlm_fencing: DlmFencing,
         history: History,
         with_defaults: WithDefaults,
+        moves: PlannedMoves,
     ) -> None:
+        self._moves = moves
         self._with_defaults = with_defaults
         self._history = history
         self._dlm_fencing = dlm_fencing
@@ -95,6 +99,8 @@ class Commands:
         """For each client that has read a part of a listing, its expected next request and all rows."""
         self._deferred: dict[int, Alarm] = {}
         """The timer of each client whose command waits for a replica. A client has one call at a time."""
+        self._level_targets: dict[int, LevelTargets] = {}
+        """What the positions say about each of those commands."""
 
     def is_waiting(self, client: int) -> bool:
         """Return True if a client's command has not been sent yet, because it waits for a replica."""
@@ -104,6 +110,10 @@ class Commands:
         """Forget a client's command and listing."""
         self.pending.on_disconnected(client)
         self._listings.pop(client, None)
+        self._end_wait(client)
+
+    def _end_wait(self, client: int) -> None:
+        self._level_targets.pop(client, None)
         if (timer := self._deferred.pop(client, None)) is not None:
             timer.cancel()
 
@@ -194,6 +204,8 @@ class Commands:
         stalled_sync = describe_stalled_sync(self._context, stall) if stall and stall.blocks_sync else ""
         now = self._context.wall_time
         lines = list(why(table, target, now, awaits_members=awaits_members, stalled_sync=stalled_sync))
+        for waiting in self._level_targets.values():
+            lines += waiting.progress if waiting.command and waiting.command.target == target else ()
         if target.entity is Entity.INSTANCE:
             view = self._health.view()
             instance = table.cluster.instances[target.number]
@@ -256,33 +268,45 @@ class Commands:
         return reason if error is CsError.BAD_OPERATION else ""
 
     def _admin_when_ready(self, client: Client, message: bytes) -> None:
-        """Handle a command. A planned move first waits up to MOVE_WAIT_MAX for each `ReplicaWait`."""
+        """Handle a command.
+
+        A planned move first waits up to MOVE_WAIT_MAX for each `ReplicaWait`, and while its target gains.
+        """
         deadlines: dict[ReplicaWait, float] = {}
+        targets = LevelTargets(self._moves)
         request = bytes(message)
 
         def attempt() -> None:
-            if (timer := self._deferred.pop(client.id, None)) is not None:
-                timer.cancel()
+            self._end_wait(client.id)
             now = self._context.now
-            ends = [deadlines.setdefault(wait, now + MOVE_WAIT_MAX) for wait in self._waits(request)]
-            if any(now < end for end in ends):
+            table = self._status.table
+            command = self._for_replicas(request)
+            waits = waits_of_request(table, command) if command else ()
+            ends = [deadlines.setdefault(wait, now + MOVE_WAIT_MAX) for wait in waits]
+            targets.advance(table, command)
+            if targets.refusal:
+                answer = pack_text(AmfRequest.ADMIN, CsError.BAD_OPERATION, [targets.refusal])
+                self._context.respond(client.id, answer)
+            elif targets.progress or any(now < end for end in ends):
                 self._deferred[client.id] = self._context.call_later(REPLICA_POLL_INTERVAL, attempt)
+                self._level_targets[client.id] = targets
             else:
                 self._admin(client, request)
 
         attempt()
 
-    def _waits(self, message: bytes) -> set[ReplicaWait]:
+    def _for_replicas(self, message: bytes) -> AdminCommand | None:
+        """Return the command in a request, or None if it is malformed or no service has replicas."""
         request = AMF_ENTITY_REQUEST.unpack(message)
         table = self._status.table
         if not table.ties.replicas or request.operation not in tuple(Operation):
-            return set()
+            return None
         target = find_entity(table.cluster, decode_name(request.entity))
         destination = decode_name(request.node)
         node = find_entity(table.cluster, destination) if destination else EntityRef(Entity.NODE, 0)
         if target is None or node is None or node.entity is not Entity.NODE:
-            return set()
-        return waits_of_request(table, AdminCommand(Operation(request.operation), target, node.number))
+            return None
+        return AdminCommand(Operation(request.operation), target, node.number)
 
     def _admin(self, client: Client, message: bytes) -> None:
         request = AMF_ENTITY_REQUEST.unpack(message)

@@ -92,6 +92,8 @@ def _why_instance(table: Table, instance: Instance, now: int) -> Iterator[str]:
             yield f"It may be running on {', '.join(unreported)}, which has not yet reported its services."
     yield from why_placed(table, group)
     yield from why_unfit(table, instance)
+    for unit in (table.cluster.units[number] for number in group.units if number in table.held_moves):
+        yield f"It moves to {unit.label} once that replica follows the primary and is nearly level."
     if not any(unit.nodeid in table.present for unit in active):
         yield from why_not_promoted(table, group)
     for rank, number in enumerate(group.units):

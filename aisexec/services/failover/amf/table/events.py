@@ -18,6 +18,7 @@ from aisexec.services.failover.amf.messages import (
     LeaseConfirmed,
     LeftoverReport,
     LeftoversStopped,
+    MoveOverdue,
     NodeIdle,
     NodeLeaving,
     NodeRunning,
@@ -30,6 +31,7 @@ from aisexec.services.failover.amf.messages import (
     RestoreAttribute,
     SetAttribute,
     ShutdownAnnounced,
+    TargetLevel,
     UnitReport,
 )
 from aisexec.services.failover.amf.table import data_updates, positions, updates
@@ -40,10 +42,12 @@ from aisexec.services.failover.amf.table.assignments import (
 )
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.fitness import apply_fitness, forget_fitness, forget_ignored_fitness
+from aisexec.services.failover.amf.table.held_moves import on_target_level
 from aisexec.services.failover.amf.table.preferences import forget_ignored_preferences
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.stamps import Stamps
 from aisexec.services.failover.amf.table.state import Table, has_one_primary
+from aisexec.services.failover.amf.table.unfinished_moves import on_move_overdue
 from aisexec.services.ledger.decision import Claim
 
 RESTARTED: Final = "node restarted"
@@ -88,6 +92,10 @@ def on_message(table: Table, ring: Ring, sender: int, message: AmfMessage, time:
             updates.clear_awaited_leftovers(table, message.instance, sender)
         case FitnessReport():
             apply_fitness(table, message, sender, time)
+        case TargetLevel():
+            on_target_level(table, message.unit)
+        case MoveOverdue():
+            on_move_overdue(table, message, time)
         case SetAttribute() | RestoreAttribute():
             key = AttributeKey(message.nodeid, message.name, message.persistent)
             if isinstance(message, RestoreAttribute):
@@ -196,6 +204,7 @@ def on_new_ring(table: Table, *, all_report: bool) -> None:
     table.shutdowns = {}
     table.newcomers = frozenset()
     table.replica_reports.clear()
+    table.held_moves.clear()
     table.positions.clear()
     table.position_rounds.clear()
     restart_checksum(table)

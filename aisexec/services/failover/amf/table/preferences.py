@@ -25,6 +25,7 @@ from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.failures import by_failures, is_exhausted, start_failure
 from aisexec.services.failover.amf.table.fitness import Choice, by_fitness, by_leader, by_state_disk
+from aisexec.services.failover.amf.table.held_moves import held_target, note_held, without_move
 from aisexec.services.failover.amf.table.last_position import by_backlog
 from aisexec.services.failover.amf.table.last_primary import by_last_primary
 from aisexec.services.failover.amf.table.placement import place
@@ -79,6 +80,8 @@ class Decision(NamedTuple):
     """The move that `plan` begins, if any."""
     failback_targets: frozenset[int] = frozenset()
     """The units to which the group could fail back, whether or not the failback delay has passed."""
+    held: int | None = None
+    """The unit that would become the primary if its replica were known to be nearly level."""
 
 
 def has_preferences(table: Table, group: Group) -> bool:
@@ -110,8 +113,12 @@ def decide(table: Table, group: Group, units: Sequence[int], before: Plan) -> De
         decision = _decide_among(table, group, units, before)
         paused = _cannot_take_over(table, decision.plan)
         if paused.isdisjoint(units):
-            return decision
+            break
         units = [unit for unit in units if unit not in paused]
+    if (held := held_target(table, group, decision.plan)) is None:
+        return decision
+    source, target = held
+    return decision._replace(plan=without_move(decision.plan, source, target), move=None, held=target)
 
 
 def _cannot_take_over(table: Table, plan: Plan) -> set[int]:
@@ -298,6 +305,7 @@ def _own_problem(table: Table, unit: Unit, *, counts_failures: bool) -> str:
 
 def apply_decision(table: Table, group: Group, decision: Decision) -> None:
     """Start and cancel failback delays, and clear `is_chosen` on units that will not be active."""
+    note_held(table, group, decision.held)
     active = _active_units(decision.plan)
     for number in group.units:
         state = table.units[number]

@@ -38,6 +38,7 @@ from aisexec.services.failover.amf.table.records import (
 from aisexec.services.failover.amf.table.role_checks import leader_problem
 from aisexec.services.failover.amf.table.state import Table, has_single_active, scopes
 from aisexec.services.failover.amf.table.stop_causes import record_causes
+from aisexec.services.failover.amf.table.unfinished_moves import demoted_source, go_back_if_stale
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState
 
 
@@ -61,6 +62,7 @@ def _schedule_group(table: Table, group: Group) -> None:
         table.dirty_groups[group.number] = None
         return
     correct_scores(table, group)
+    go_back_if_stale(table, group)
     units = candidates(table, group)
     before = {number: table.plan[number] for number in group.instances}
     if group.adjusts and group.number not in table.maintained and table.is_confirmed(group):
@@ -137,7 +139,7 @@ def _issue_next(table: Table, group: Group, instance: int, move: Move | None) ->
         if assignment.role is ACTIVE:
             stays = waits_for_dependents(table, config) or waits_for_replica(table, config)
         else:
-            stays = awaited_primary(table, config) is not None
+            stays = awaited_primary(table, config) is not None or demoted_source(table, group) is config
         if table.hosts(config) <= table.present and not stays and not _is_in_maintenance(table, unit):
             _withdraw(table, instance, unit, assignment, plan.get(unit, NONE))
     if table.has_replicas(group) and not plan and ACTIVE not in table.plan[instance].values():

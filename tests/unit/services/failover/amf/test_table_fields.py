@@ -56,7 +56,7 @@ def samples():
     found, blank = {}, None
     wanted = {name for name, effects in DECLARED.items() if "derived" not in effects}
     wanted -= {"findings", "start_failures", "recovering", "shutdowns"}  # the recorded release lacks these
-    wanted -= {"positions"}
+    wanted -= {"positions", "held_moves"}
     for trace in traces().values():
         for table in tables(trace):
             blank = blank if blank and blank.cluster is table.cluster else Table(table.cluster)
@@ -77,6 +77,8 @@ def samples():
             found["shutdowns"].shutdowns = {1: True}
             found["positions"] = copied(found["troubles"])
             found["positions"].positions = {0: PositionReport(8, 0)}
+            found["held_moves"] = copied(found["troubles"])
+            found["held_moves"].held_moves = {0: False}
             return found
     raise AssertionError(f"no recorded input changes {wanted - found.keys()}")
 

@@ -1,0 +1,122 @@
+"""Holds back a command that would demote a sound primary, until the successor is nearly level."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from aisexec.config.types.cluster import Unit
+from aisexec.services.failover.amf.admin.operations import validate
+from aisexec.services.failover.amf.admin.untold_targets import accept_outage, locked_primaries
+from aisexec.services.failover.amf.cluster.catch_up import CatchUp, Progress
+from aisexec.services.failover.amf.cluster.planned_moves import PlannedMoves
+from aisexec.services.failover.amf.health.following import replica_cause
+from aisexec.services.failover.amf.health.replicas import (
+    UNTOLD,
+    is_standby,
+    read_database_log,
+    repair_replica,
+)
+from aisexec.services.failover.amf.messages import AdminCommand
+from aisexec.services.failover.amf.table.commands import units_to_swap
+from aisexec.services.failover.amf.table.forecast import plan_without
+from aisexec.services.failover.amf.table.held_moves import planned_primary
+from aisexec.services.failover.amf.table.positions import follows, report_of, uses_positions
+from aisexec.services.failover.amf.table.promotions import is_untold
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import CATCHING_UP, Entity, Operation
+from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Advice
+
+_MOVING: Final = (Operation.SI_SWAP, Operation.LOCK, Operation.SHUTDOWN)
+
+
+class LevelTargets:
+    """The wait of one command."""
+
+    def __init__(self, moves: PlannedMoves) -> None:
+        self._moves = moves
+        self._catch_ups: dict[int, CatchUp] = {}
+        self.command: AdminCommand | None = None
+        self.progress: list[str] = []
+        """A line for each service that the command waits for."""
+        self.refusal = ""
+        """Why waiting is of no use, or an empty string."""
+
+    def advance(self, table: Table, command: AdminCommand | None) -> None:
+        """Compare the positions again. The command may be sent if `progress` is empty."""
+        self.command = command
+        self.progress = []
+        self.refusal = ""
+        earlier, self._catch_ups = self._catch_ups, {}
+        if command is None or command.operation not in _MOVING:
+            return
+        for primary, targets in _moves(table, command):
+            catch_up = earlier.get(primary.number)
+            if catch_up is None or catch_up.primary is not primary:  # a reload makes new units
+                catch_up = self._moves.catch_up(primary)
+            self._catch_ups[primary.number] = catch_up
+            progress = catch_up.advance(targets)
+            label = table.cluster.groups[primary.group].label
+            if progress is Progress.LEVEL:
+                continue
+            cause, advice = _cause(table, catch_up, targets[0], is_stuck=progress is Progress.STUCK)
+            self.progress.append(f"{CATCHING_UP}{label}: {cause}.")
+            if progress is Progress.STUCK:
+                if command.operation is not Operation.SI_SWAP:
+                    advice |= accept_outage(table, primary)
+                self.refusal = f"{label} stays on {primary.label}, because {cause}; {advice.clause}"
+
+
+def _cause(table: Table, catch_up: CatchUp, target: Unit, *, is_stuck: bool) -> tuple[str, Advice]:
+    """Return why a target is not nearly level, and what to do if that lasts."""
+    for unit in (catch_up.primary, target):
+        if not catch_up.is_known(unit):
+            report = report_of(table, unit)
+            problem = report.problem if report is not None and report.problem else "no answer to the query"
+            return f"the position of {unit.label} is unknown ({problem})", Advice.of(read_database_log(unit))
+    if is_untold(table, target):
+        return f"on {target.label}, {UNTOLD}", repair_replica(table, target)
+    cause = replica_cause(table, target)
+    advice = Advice.of(read_database_log(target)) if cause.advice in (NO_ADVICE, WAIT) else cause.advice
+    distance = catch_up.distance(target)
+    if cause.text and (is_stuck or not (distance and follows(table, target))):
+        return f"on {target.label}, {cause.text}", advice
+    replica = f"the replica on {target.label}"
+    if distance is None:
+        return f"{replica} has another history than the primary", advice
+    if not distance:
+        return f"{replica} is not known to have all acknowledged writes", advice
+    units = catch_up.database.distance_unit
+    behind = f"{replica} is {distance} {units.removesuffix('s') if distance == 1 else units} behind"
+    return (f"{behind}, and does not gain" if is_stuck else behind), advice
+
+
+def _moves(table: Table, command: AdminCommand) -> Iterator[tuple[Unit, list[Unit]]]:
+    """Yield each sound primary that a command would demote, with the replicas of which one must be level."""
+    units = table.cluster.units
+    is_valid = validate(table, command).error is CsError.OK
+    if command.operation is Operation.SI_SWAP and command.target.entity is Entity.INSTANCE:
+        source, destination = units_to_swap(table, command)
+        if source is None or destination is None or units[destination] not in _replicas(table, units[source]):
+            return
+        # Catching up makes a stale replica promotable. It removes no other cause of a refusal.
+        if is_valid or destination not in (table.scores(table.cluster.groups[units[source].group]) or ()):
+            yield units[source], [units[destination]]
+    for primary in locked_primaries(table, command) if is_valid else ():
+        if replicas := _replicas(table, primary):
+            group = table.cluster.groups[primary.group]
+            chosen = planned_primary(table, plan_without(table, [group], {primary.nodeid}), group)
+            yield primary, [unit for unit in replicas if unit is chosen] or replicas
+
+
+def _replicas(table: Table, primary: Unit) -> list[Unit]:
+    """Return the running replicas that could succeed a sound primary, if the cluster knows of positions."""
+    group = table.cluster.groups[primary.group]
+    if not uses_positions(table, group) or primary.number not in table.actives(group.instances[0]):
+        return []
+    if not table.can_stop(primary):
+        return []
+    units = (table.cluster.units[number] for number in group.units)
+    usable = (unit for unit in units if is_standby(table, unit) and table.is_in_service(unit))
+    return [unit for unit in usable if not (table.is_stalled(unit) or table.is_barred_by_agent(unit))]

@@ -1,0 +1,158 @@
+"""This node's part in the planned moves of primaries: its queries, and the timers of its own primaries."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.base.timers import Alarm
+from aisexec.services.failover.amf.cluster.catch_up import POLL_INTERVAL, CatchUp, Progress
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.limits import MOVE_FINISH_MAX
+from aisexec.services.failover.amf.messages import (
+    MoveOverdue,
+    PositionQueried,
+    QueryPositions,
+    Send,
+    TargetLevel,
+)
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+from aisexec.services.failover.amf.table.positions import follows, report_of, uses_positions
+from aisexec.services.failover.amf.table.unfinished_moves import demoted_source, is_unfinished
+
+REPEAT_INTERVAL: Final = 1.0
+"""Seconds after which a message is sent again, because a reload or a new ring may have voided it."""
+
+RETRY_PAUSE: Final = 10.0
+"""Seconds after which an automatic move measures a target again that has not gained."""
+
+ABANDONED_PAUSE: Final = 300.0
+"""Seconds before an automatic move is repeated that has gone back. Each such attempt is an outage."""
+
+REPORTED_LAG_MAX: Final = 4
+"""An automatic move causes no queries of its own while its target reports more seconds of lag than this."""
+
+
+@dataclass(slots=True)
+class _OwnMove:
+    """The move of a local primary, until another node's replica is the primary."""
+
+    catch_up: CatchUp | None = None
+    measure_at: float = 0.0
+    is_released: bool = False
+    """True if this node has released an automatic move."""
+    overdue_at: float | None = None
+    """When to give the move up, if the primary has been demoted."""
+
+
+class PlannedMoves:
+    """Answers `QueryPositions`, releases held moves, and reports the moves that take too long."""
+
+    def __init__(self, status: NodeStatus, local: LocalUnits, send: Send) -> None:
+        self._context = local.host.context
+        self._status = status
+        self._local = local
+        self._send = send
+        self._queried = Counter[int]()
+        """The number of `PositionQueried` messages of each unit."""
+        self._asked: dict[str, tuple[float, float]] = {}
+        """For each local unit that owes that message, by name, when it was asked first and last."""
+        self._moves: dict[str, _OwnMove] = {}
+        self._alarm: Alarm | None = None
+        local.neighbours.on_position.append(self._on_position)
+
+    def catch_up(self, primary: Unit) -> CatchUp:
+        """Begin to compare the replicas with a primary."""
+        return CatchUp(self._context, self._status, self._send, self._queried, primary)
+
+    def on_message(self, message: QueryPositions | PositionQueried) -> None:
+        """Count an answer, or query the local replica."""
+        table = self._status.table
+        if isinstance(message, PositionQueried):
+            self._queried[table.cluster.units[message.unit].number] += 1
+            return
+        config = table.ties.units.get((message.group, self._status.nodeid))
+        if config is not None and (unit := self._local.neighbours.units.get(config.number)) is not None:
+            now = self._context.now
+            self._asked[config.name] = self._asked.get(config.name, (now, now))[0], now
+            unit.position.refresh()
+
+    def update(self) -> None:
+        """Act on the table and on the time."""
+        table = self._status.table
+        is_busy = False
+        for unit in table.ties.replicas if self._status.synchronised else ():
+            group = table.cluster.groups[unit.group]
+            if unit.nodeid == self._status.nodeid and uses_positions(table, group):
+                is_busy |= self._advance(group, unit)
+        if is_busy and not (self._alarm and self._alarm.pending):
+            self._alarm = self._context.call_later(POLL_INTERVAL, self.update)
+
+    def _on_position(self, unit: LocalUnit) -> None:
+        name = unit.config.name
+        began_at = unit.position.answer.began_at
+        if name in self._asked and began_at >= self._asked[name][0]:
+            _, last = self._asked.pop(name)
+            if last > began_at:
+                self._asked[name] = last, last
+            self._context.call_later(0, partial(self._confirm, unit))  # the report has to be sent first
+
+    def _confirm(self, unit: LocalUnit) -> None:
+        if not unit.records.is_removed and uses_positions(self._status.table, unit.group):
+            self._send(PositionQueried(unit.config.number))
+
+    def _advance(self, group: Group, unit: Unit) -> bool:
+        """Return True while the unit's move needs the timer."""
+        table = self._status.table
+        actives = table.actives(group.instances[0])
+        if actives and unit.number not in actives:
+            self._moves.pop(unit.name, None)
+            return False
+        move = self._moves.setdefault(unit.name, _OwnMove())
+        if demoted_source(table, group) is unit:
+            self._time_demotion(move, unit)
+            return True
+        move.overdue_at = None
+        held = [table.cluster.units[number] for number in group.units if number in table.held_moves]
+        if held and actives:
+            return self._measure(move, unit, held[0])
+        move.catch_up = None
+        return False
+
+    def _time_demotion(self, move: _OwnMove, unit: Unit) -> None:
+        table = self._status.table
+        now = self._context.now
+        if move.is_released:
+            move.is_released = False
+            move.measure_at = now + ABANDONED_PAUSE
+        if move.overdue_at is None:
+            move.overdue_at = now + MOVE_FINISH_MAX
+        if now >= move.overdue_at and is_unfinished(table, unit):
+            move.overdue_at = now + REPEAT_INTERVAL
+            (assignment,) = table.unit_assignments[unit.number].values()
+            self._send(MoveOverdue(unit.number, assignment.serial))
+
+    def _measure(self, move: _OwnMove, primary: Unit, target: Unit) -> bool:
+        table = self._status.table
+        now = self._context.now
+        if now < move.measure_at:
+            return True
+        if move.catch_up is None or move.catch_up.primary is not primary:
+            report = report_of(table, target)
+            if report is None or report.apply_lag > REPORTED_LAG_MAX or not follows(table, target):
+                return False
+            move.catch_up = self.catch_up(primary)
+        progress = move.catch_up.advance([target])
+        if progress is Progress.LEVEL:
+            self._send(TargetLevel(target.number))
+            move.is_released = True
+            move.measure_at = now + REPEAT_INTERVAL
+            move.catch_up = None
+        elif progress is Progress.STUCK:
+            move.measure_at = now + RETRY_PAUSE
+            move.catch_up = None
+        return True

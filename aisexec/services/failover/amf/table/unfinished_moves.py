@@ -1,0 +1,118 @@
+"""Returns a service to its demoted primary if the successor does not get the last writes in time.
+
+The demoted primary keeps its assignment for that purpose, even if a standby has locked its node. Going back
+removes that lock. See docs/internals/replicas.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from copy import copy
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.limits import MOVE_FINISH_MAX
+from aisexec.services.failover.amf.messages import AdminCommand, MoveOverdue
+from aisexec.services.failover.amf.names import EntityRef
+from aisexec.services.failover.amf.table.commands import carry_out
+from aisexec.services.failover.amf.table.held_moves import planned_primary
+from aisexec.services.failover.amf.table.last_position import has_applied_all
+from aisexec.services.failover.amf.table.positions import uses_positions
+from aisexec.services.failover.amf.table.preferences import wanted_instances
+from aisexec.services.failover.amf.table.records import ACTIVE, NONE, QUIESCED, STANDBY, HistoryEvent
+from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec.services.failover.amf.table.state import Table, scopes
+from aisexec.services.failover.amf.table.switchovers import awaits_successor, is_source
+from aisexec_ipc.layouts.amf import MOVE_ABANDONED, Entity, Operation
+
+
+def demoted_source(table: Table, group: Group) -> Unit | None:
+    """Return the primary that a move has demoted, for as long as it could take the service back."""
+    if not uses_positions(table, group) or table.actives(instance := group.instances[0]):
+        return None
+    source = table.ties.units.get((group.number, table.replica_record(group).primary))
+    assignment = None if source is None else table.assignments[instance].get(source.number)
+    if source is None or assignment is None or assignment.may_be_active or assignment.role is NONE:
+        return None
+    if source is planned_primary(table, table.plan, group) or source.nodeid not in table.present:
+        return None
+    # In a new ring, the scheduler can run before the node has repeated its report.
+    is_unreported = assignment.role is QUIESCED and source.nodeid not in table.replica_reports
+    is_handed_over = assignment.role is QUIESCED or instance in table.handovers
+    if not (is_handed_over and (is_unreported or is_source(table, source))):
+        return None
+    if not wanted_instances(table, group) or table.missing_dependencies(group):
+        return None
+    return source if _could_serve(table, source) and any(_successors(table, source)) else None
+
+
+def _locks(table: Table, unit: Unit) -> list[EntityRef]:
+    """Return the locks that take a unit out of service, and leave the other units of its service alone."""
+    own = EntityRef(Entity.NODE, unit.nodeid), EntityRef(Entity.UNIT, unit.number)
+    return [entity for entity in own if entity in table.admin]
+
+
+def _could_serve(table: Table, source: Unit) -> bool:
+    unlocked = copy(table)
+    locks = _locks(table, source)
+    unlocked.admin = {key: state for key, state in table.admin.items() if key not in locks}
+    return unlocked.is_in_service(source) and not table.is_stalled(source)
+
+
+def _successors(table: Table, source: Unit) -> Iterator[Unit]:
+    """Yield the units that were meant to take over, unless an operator has taken them out since."""
+    group = table.cluster.groups[source.group]
+    assignments = table.assignments[group.instances[0]]
+    current = table.replica_record(group).current
+    for unit in (table.cluster.units[number] for number in group.units if number != source.number):
+        has = assignments.get(unit.number)
+        # A replica that has missed the last writes is stale by now, but has run since before the demotion.
+        has_run = has is not None and (has.role is ACTIVE or has.serial < assignments[source.number].serial)
+        is_locked = any(key in table.admin for key in scopes(unit))
+        is_taken_out = is_locked or unit.nodeid in table.stopping or table.is_in_maintenance(unit.nodeid)
+        if (has_run or unit.nodeid in current) and not (is_taken_out or table.is_barred_by_agent(unit)):
+            yield unit
+
+
+def is_unfinished(table: Table, source: Unit) -> bool:
+    """Return True if the move from a `demoted_source` has no successor that has applied all writes."""
+    group = table.cluster.groups[source.group]
+    if awaits_successor(table, group) or not is_source(table, source):
+        return False
+    target = planned_primary(table, table.plan, group)
+    return target is None or target.nodeid not in table.present or not has_applied_all(table, target)
+
+
+def on_move_overdue(table: Table, message: MoveOverdue, time: int) -> None:
+    """Go back, unless the move has advanced since the message was sent."""
+    unit = table.cluster.units[message.unit]
+    group = table.cluster.groups[unit.group]
+    if demoted_source(table, group) is not unit or not is_unfinished(table, unit):
+        return
+    if table.assignments[group.instances[0]][unit.number].serial == message.serial:
+        _go_back(table, unit, f"had not applied the last writes after {MOVE_FINISH_MAX:g} s", time)
+
+
+def go_back_if_stale(table: Table, group: Group) -> None:
+    """Go back at once if the successors have not received the last writes, because they never will."""
+    source = demoted_source(table, group)
+    if source is None or awaits_successor(table, group) or not is_source(table, source):
+        return
+    if all(table.data_state(group, unit.nodeid) is DataState.STALE for unit in _targets(table, source)):
+        demoted_at = table.assignments[group.instances[0]][source.number].since
+        _go_back(table, source, "had not received the last writes", demoted_at)
+
+
+def _targets(table: Table, source: Unit) -> list[Unit]:
+    target = planned_primary(table, table.plan, table.cluster.groups[source.group])
+    return [target] if target else list(_successors(table, source))
+
+
+def _go_back(table: Table, source: Unit, cause: str, time: int) -> None:
+    group = table.cluster.groups[source.group]
+    instance = group.instances[0]
+    text = f"{MOVE_ABANDONED}{' and '.join(unit.label for unit in _targets(table, source))} {cause}"
+    table.record(HistoryEvent(time, Entity.INSTANCE, instance, source.number, text))
+    for entity in _locks(table, source):
+        carry_out(table, AdminCommand(Operation.UNLOCK, entity, 0), time)
+    table.plan[instance] = {**dict.fromkeys(table.plan[instance], STANDBY), source.number: ACTIVE}
+    table.mark_group(group.number)
