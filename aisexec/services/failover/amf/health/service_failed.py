@@ -9,6 +9,7 @@ from aisexec.config.types.cluster import Group, Unit
 from aisexec.config.types.disks import is_kernel_name, source_of
 from aisexec.services.failover.amf.cluster.disks import MOUNT_ONCE
 from aisexec.services.failover.amf.health.backlog import awaits_backlog
+from aisexec.services.failover.amf.health.elections import awaits_election
 from aisexec.services.failover.amf.health.nodes import end_maintenance
 from aisexec.services.failover.amf.health.progress import are_dependencies_coming
 from aisexec.services.failover.amf.health.replicas import NO_DISK, has_trouble, promote
@@ -303,9 +304,12 @@ def _unassigned(service: ServiceFacts, since: float | None) -> Verdict:
     is_permitted = table.permits(service.instance.number)
     if not is_permitted and (verdict := awaits_release(service, table.nodes_of(service.group))):
         return verdict
+    is_open = is_permitted and not awaits_successor(table, service.group)
+    if is_open and (verdict := awaits_election(service)):
+        return verdict
     if is_permitted and (verdict := awaits_backlog(service)):
         return verdict
-    if is_permitted and not awaits_successor(table, service.group) and (verdict := awaits_score(service)):
+    if is_open and not table.chooses_primary(service.group) and (verdict := awaits_score(service)):
         return verdict
     what = "no replica has been promoted" if service.units[0].replica else "no node has been assigned"
     reason = f"It is not running: {what} yet."

@@ -14,6 +14,7 @@ from aisexec.services.failover.amf.table.preferences import note_operator_move
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
 from aisexec.services.failover.amf.table.stamps import Setting, Stamps
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.failover.amf.table.stored_positions import delete_stale_positions
 from aisexec_ipc.layouts.amf import Admin, Entity, Operation
 
 STATE_CHANGES: Mapping[Operation, tuple[frozenset[Admin], Admin]] = {
@@ -88,6 +89,8 @@ def carry_out(table: Table, command: AdminCommand, time: int) -> None:
         data_updates.assign_records(table, time)
         record = table.replica_record(group).overridden(command.destination, time)
         table.attributes.put(table.record_key(group), record.text, record.version)
+        if table.chooses_primary(group):
+            delete_stale_positions(table, group, time)
         table.mark_group(group.number)
     elif operation is Operation.SG_ADJUST:
         for unit in units_of(table.cluster, target):

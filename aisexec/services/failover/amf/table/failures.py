@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from aisexec.config.types.cluster import Unit
 from aisexec.services.failover.amf.table.fitness import Choice, assess
+from aisexec.services.failover.amf.table.positions import reported
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.role_checks import leader_problem
 from aisexec.services.failover.amf.table.state import Table
@@ -64,6 +65,8 @@ def has_better_node(table: Table, unit: Unit) -> bool:
         others = [member for member in group.units if member not in roles]
     elif scores is None:
         others = [member for member in group.units if roles.get(member) is not ACTIVE]
+    elif table.chooses_primary(group):  # a replica with an unknown position could not be chosen
+        others = [member for member in scores if reported(table, table.cluster.units[member]) is not None]
     else:  # the agent's scores choose the successor of a primary
         others = sorted(scores, key=lambda member: -scores[member])[:1]
     fitness = assess(table, unit).rank

@@ -29,7 +29,7 @@ def by_last_primary(table: Table, group: Group, choice: Choice) -> Choice:
     if not table.is_stalled(last):
         is_awaited = STANDBY not in roles  # the start may have come before the end of a stop
     will_start = has_room and last.number in choice.units and is_awaited
-    if will_start or _is_joining(table, last.nodeid):
+    if will_start or is_joining(table, last.nodeid):
         return choice._replace(scores={})
     best = max(scores.values())
     if scores.get(last.number) == best:
@@ -37,7 +37,7 @@ def by_last_primary(table: Table, group: Group, choice: Choice) -> Choice:
     return choice
 
 
-def _is_joining(table: Table, nodeid: int) -> bool:
+def is_joining(table: Table, nodeid: int) -> bool:
     """Return True if a member is about to report that it is ready for work."""
     if nodeid not in table.present - table.stopping or table.nodes[nodeid].ready:
         return False

@@ -23,6 +23,7 @@ from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
+from aisexec.services.failover.amf.table.elections import by_election
 from aisexec.services.failover.amf.table.failures import by_failures, is_exhausted, start_failure
 from aisexec.services.failover.amf.table.fitness import Choice, by_fitness, by_leader, by_state_disk
 from aisexec.services.failover.amf.table.held_moves import held_target, note_held, without_move
@@ -136,6 +137,7 @@ def _active_units(plan: Plan) -> set[int]:
 def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan) -> Decision:
     instances = [table.cluster.instances[number] for number in wanted_instances(table, group)]
     choice = by_agent_election(table, group, Choice(units, before, table.scores(group)))
+    choice = by_election(table, group, choice)
     choice = by_state_disk(table, group, by_leader(table, group, choice))
     choice = by_last_primary(table, group, by_switchover(table, group, choice))
     choice = by_failures(table, by_fitness(table, group, choice))

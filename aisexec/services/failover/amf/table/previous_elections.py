@@ -25,7 +25,10 @@ GTID_SUFFIX: Final = "-gtid"
 """The suffix that turns a resource's name into the name of the attribute in which the agent publishes."""
 
 PLACEHOLDER_SCORE: Final = "1"
-"""The score that the table gives a primary which has none. The agent itself gives 100."""
+"""The score that the table gives a primary which has none. The agent itself gives 100.
+
+It equals `elections.NEUTRAL_SCORE`, so 1.13.0 deletes that on the standbys when one of its members joins.
+"""
 
 _GTID: Final = re.compile(r"([0-9]+)-[0-9]+-([0-9]{1,20})")
 """A GTID: the replication domain, the server's id, and a sequence number of 64 bits."""
@@ -34,7 +37,9 @@ _GTID: Final = re.compile(r"([0-9]+)-[0-9]+-([0-9]{1,20})")
 def elects_by_gtid(table: Table, group: Group) -> bool:
     """Return True if the group has one primary, which its agent elects by comparing GTIDs."""
     replica = table.cluster.units[group.units[0]].replica if group.units else None
-    return replica is not None and replica.known_agent.elects_by_gtid and table.guards_replicas(group)
+    if replica is None or table.chooses_primary(group):
+        return False
+    return replica.known_agent.elects_by_gtid and table.guards_replicas(group)
 
 
 def _key(unit: Unit, prefix: str = "", suffix: str = "") -> AttributeKey:
@@ -154,10 +159,13 @@ def correct_scores(table: Table, group: Group) -> None:
 
     Without a primary, let the agent elect again if it has chosen a stale replica too early.
     """
-    if not elects_by_gtid(table, group):
-        return
     attributes = table.attributes
     units = [table.cluster.units[number] for number in group.units]
+    if table.chooses_primary(group):
+        for unit in units:  # the GTIDs would be outdated when the agent elects again
+            attributes.withdraw(_key(unit, suffix=GTID_SUFFIX))
+    if not elects_by_gtid(table, group):
+        return
     last = table.replica_record(group).primary
     for unit in units:
         # Another replica's GTID stays during a restart, because it may show that the last primary is behind.

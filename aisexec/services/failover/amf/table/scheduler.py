@@ -20,6 +20,7 @@ from aisexec.services.failover.amf.table.demotions import (
     waits_for_replica,
 )
 from aisexec.services.failover.amf.table.dependencies import is_active
+from aisexec.services.failover.amf.table.elections import may_become_primary, neutralise_scores
 from aisexec.services.failover.amf.table.fitness import shortfalls
 from aisexec.services.failover.amf.table.last_position import has_applied_all
 from aisexec.services.failover.amf.table.preferences import Move, Reason, apply_decision, decide
@@ -61,6 +62,7 @@ def _schedule_group(table: Table, group: Group) -> None:
         # Requeue this group, because the groups that it must give way to have to be placed first.
         table.dirty_groups[group.number] = None
         return
+    neutralise_scores(table, group)
     correct_scores(table, group)
     go_back_if_stale(table, group)
     units = candidates(table, group)
@@ -152,6 +154,7 @@ def _issue_next(table: Table, group: Group, instance: int, move: Move | None) ->
         is_assigned = unit in current and current[unit].role is ACTIVE
         is_free = role is ACTIVE and not is_assigned and not _may_run_elsewhere(table, group, instance, unit)
         is_free = is_free and has_applied_all(table, table.cluster.units[unit])
+        is_free = is_free and may_become_primary(table, table.cluster.units[unit])
         if may_start and is_free and not _may_meet_excluded(table, table.cluster.units[unit]):
             issue(table, instance, unit, ACTIVE)
     # The standbys come last, because they need an active unit to follow.

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
-from aisexec.services.base.messages import PROTOCOL_LEVEL
+from aisexec.services.base.messages import LEVEL_2_0_0, PROTOCOL_LEVEL
 from aisexec.services.failover.amf.messages import (
     FIT,
     Fitness,
@@ -502,6 +502,13 @@ class Table:
     def guards_replicas(self, group: Group) -> bool:
         """Return True if promotion is limited to the replicas that the group's record lists as current."""
         return self.all_have_ledger and has_one_primary(self.cluster, group)
+
+    def chooses_primary(self, group: Group) -> bool:
+        """Return True if elections.py chooses the group's primary, in place of the agent's scores."""
+        replica = self.cluster.units[group.units[0]].replica if group.units else None
+        if replica is None or self.protocol_level < LEVEL_2_0_0:
+            return False
+        return replica.known_agent.elects_by_gtid and self.guards_replicas(group)
 
     def nodes_of(self, group: Group) -> frozenset[int]:
         """Return the nodes that host the units of a group."""

@@ -1,0 +1,288 @@
+"""Chooses MariaDB's primary: the current replica that has received the most. See docs/internals/replicas.md.
+
+A semi-synchronous primary acknowledges a write once any one replica has received it, and a restart discards
+what that replica has not applied. So the choice waits while a write may be on a server that it cannot use.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.names import resource_name
+from aisexec.services.failover.amf.positions import MARIADB, Order
+from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX, AttributeKey, parse_score
+from aisexec.services.failover.amf.table.failures import is_exhausted, start_failure
+from aisexec.services.failover.amf.table.fitness import Choice
+from aisexec.services.failover.amf.table.last_position import last_position
+from aisexec.services.failover.amf.table.last_primary import is_joining
+from aisexec.services.failover.amf.table.positions import final, has_reported_final, reported
+from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, STOP_ANNOUNCED
+from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.failover.amf.table.stored_positions import followed_key, stale_position
+
+NEUTRAL_SCORE: Final = "1"
+"""The score that the table gives a replica in place of the agent's, which is 100."""
+
+_COVERS: Final = (Order.EQUAL, Order.AHEAD)
+
+
+class Cause(Enum):
+    """Why no primary is chosen. Each describes the units that the election names."""
+
+    NO_CURRENT = auto()
+    """The record lists no replica that is known to be current."""
+    STARTING = auto()
+    """They are about to run."""
+    UNANSWERED = auto()
+    """Their first query since the primary's end has not ended."""
+    MISSING = auto()
+    """They are current, and their positions are unknown."""
+    RESTARTED = auto()
+    """They may have discarded writes of the last primary, whose position is unknown."""
+    BEHIND = auto()
+    """They lack the last position of the last primary, which does not run."""
+    DIVERGED = auto()
+    """None of these current replicas has all that the others have."""
+    STALE_AHEAD = auto()
+    """They are stale, and have or may have writes that all current replicas lack."""
+    UNUSABLE = auto()
+    """They have received the most, and cannot be promoted."""
+
+
+class Election(NamedTuple):
+    """Either the units that may be promoted, or the cause of the wait."""
+
+    scores: Mapping[int, int] = {}
+    """The rank of each unit that has received the most. The highest should be promoted."""
+    cause: Cause | None = None
+    units: tuple[Unit, ...] = ()
+
+
+def _wait(cause: Cause, units: Iterable[Unit]) -> Election:
+    return Election(cause=cause, units=tuple(units))
+
+
+def elect(table: Table, group: Group) -> Election:
+    """Return the outcome for a group in which no unit may be active."""
+    assert table.chooses_primary(group)
+    return _Electorate(table, group).outcome()
+
+
+class _Electorate:
+    """The facts about the replicas of one group."""
+
+    def __init__(self, table: Table, group: Group) -> None:
+        self._table = table
+        self._group = group
+        self._record = table.replica_record(group)
+        self._plan = table.plan[group.instances[0]]
+        units = [table.cluster.units[number] for number in group.units]
+        if not self._record.primary and len(self._plan) > group.standby:
+            # The other nodes have no replica, because `standby` limits their number.
+            units = [unit for unit in units if unit.number in self._plan or unit.nodeid not in table.present]
+        self._units = units
+        self._current = [unit for unit in units if table.data_state(group, unit.nodeid) is DataState.CURRENT]
+        self._running = [unit for unit in units if runs(table, unit)]
+        states = {unit.number: final(table, unit) for unit in self._running}
+        self._states = {number: state for number, state in states.items() if state is not None}
+        self._compared = [unit for unit in self._current if unit.number in self._states]
+        self._last_position = last_position(table, group)
+
+    def outcome(self) -> Election:
+        if not self._current:
+            return _wait(Cause.NO_CURRENT, ())
+        if self._record.forced:
+            usable = [unit.number for unit in self._current if self._is_usable(unit)]
+            return Election(dict.fromkeys(usable, 0)) if usable else _wait(Cause.STARTING, self._current)
+        if wait := self._awaited() or self._missing():
+            return wait
+        best = [unit for unit in self._compared if self._has_received_all(unit)]
+        if not best:
+            return _wait(Cause.DIVERGED, self._compared)
+        stale = (unit for unit in self._units if unit not in self._current)
+        if ahead := [unit for unit in stale if self._is_ahead(unit, best)]:
+            return _wait(Cause.STALE_AHEAD, ahead)
+        if usable := [unit for unit in best if self._is_usable(unit)]:
+            return Election(_ranks({unit.number: self._merit(unit, usable) for unit in usable}))
+        return _wait(Cause.STARTING if any(map(self._is_coming, best)) else Cause.UNUSABLE, best)
+
+    # Whose position is needed.
+
+    def _awaited(self) -> Election | None:
+        """Return the wait for the answers that are on their way."""
+        table = self._table
+        if any(self._is_target(unit) and self._has_last_position(unit) for unit in self._compared):
+            return None
+        is_start = self._group.instances[0] not in table.handovers
+        if is_start and (starting := [unit for unit in self._current if self._is_starting(unit)]):
+            return _wait(Cause.STARTING, starting)
+        asked = (unit for unit in self._running if not table.is_stalled(unit))
+        unanswered = [unit for unit in asked if not has_reported_final(table, unit)]
+        return _wait(Cause.UNANSWERED, unanswered) if unanswered else None
+
+    def _missing(self) -> Election | None:
+        """Return the wait for the current replicas that may have a write which the compared ones lack."""
+        if any(map(self._has_last_position, self._compared)):
+            return None  # no replica can have more than its primary
+        last = self._record.primary
+        missing = [unit for unit in self._current if unit not in self._compared]
+        if not self._compared or any(unit.nodeid != last for unit in missing):
+            return _wait(Cause.STARTING if all(map(self._is_starting, missing)) else Cause.MISSING, missing)
+        if not last or any(unit.nodeid == last for unit in self._compared):
+            return None
+        if self._last_position is not None and not any(map(self._is_past_last_position, self._compared)):
+            wait = _wait(Cause.BEHIND, self._compared)
+        elif restarted := [unit for unit in self._compared if self._has_restarted(unit)]:
+            wait = _wait(Cause.RESTARTED, restarted)
+        else:
+            return None
+        return _wait(Cause.STARTING, missing) if any(map(self._is_starting, missing)) else wait
+
+    def _has_last_position(self, unit: Unit) -> bool:
+        last = self._last_position
+        return last is not None and compare(self._states[unit.number].received, last) is Order.EQUAL
+
+    def _is_past_last_position(self, unit: Unit) -> bool:
+        last = self._last_position
+        return last is not None and compare(self._states[unit.number].received, last) is Order.AHEAD
+
+    def _has_restarted(self, unit: Unit) -> bool:
+        followed = self._table.attributes.value(followed_key(self._table, unit))
+        return followed != self._states[unit.number].run
+
+    def _is_starting(self, unit: Unit) -> bool:
+        return unit not in self._running and self._is_coming(unit)
+
+    def _is_coming(self, unit: Unit) -> bool:
+        """Return True if a replica is no standby yet, and can be expected to become one."""
+        table = self._table
+        if is_joining(table, unit.nodeid):
+            return True
+        if table.is_stalled(unit) or start_failure(table, unit.number) or not table.is_in_service(unit):
+            return False
+        has_room = unit.number in self._plan or len(self._plan) <= self._group.standby
+        return has_room and not (unit in self._running and _has_role(table, unit, STANDBY))
+
+    # The comparison.
+
+    def _has_received_all(self, unit: Unit) -> bool:
+        own = self._states[unit.number].received
+        return all(compare(own, self._states[other.number].received) in _COVERS for other in self._compared)
+
+    def _is_ahead(self, stale: Unit, best: list[Unit]) -> bool:
+        """Return True if a stale replica has, or may alone have acknowledged, a write that `best` lack."""
+        if state := self._states.get(stale.number):
+            bounds = [state.received]
+        elif stored := stale_position(self._table, stale):
+            # A crash takes from the last primary only the writes that it has not acknowledged.
+            has_last_primary = any(unit.nodeid == self._record.primary for unit in self._compared)
+            bounds = [stored.at_least] if has_last_primary else [stored.at_least, stored.at_most]
+        else:
+            return False
+        own = self._states[best[0].number].received
+        return any(compare(bound, own) is Order.AHEAD for bound in bounds)
+
+    def _is_target(self, unit: Unit) -> bool:
+        return self._plan.get(unit.number) is ACTIVE
+
+    def _is_usable(self, unit: Unit) -> bool:
+        table = self._table
+        if not (_has_role(table, unit, STANDBY) or (self._is_target(unit) and unit in self._running)):
+            return False
+        is_barred = table.is_barred_by_agent(unit) and not self._record.forced
+        is_unable = table.lacks_disk_for_promotion(unit) or table.is_in_maintenance(unit.nodeid)
+        return table.is_in_service(unit) and not (is_barred or is_unable)
+
+    def _merit(self, unit: Unit, rivals: list[Unit]) -> tuple[int, ...]:
+        """Return the order among replicas that have received the same. Placement keeps a move's target."""
+        is_last = unit.nodeid == self._record.primary
+        has_failed = unit.number in self._table.recovering or is_exhausted(self._table, unit.number)
+        own = self._states[unit.number].applied
+        overtaken = sum(compare(own, self._states[other.number].applied) is Order.AHEAD for other in rivals)
+        return is_last and not has_failed, overtaken, not is_last
+
+
+def compare(position: str, other: str) -> Order:
+    """Compare two positions. If a relay log hides whether they have one history, the numbers decide."""
+    order = MARIADB.compare(position, other)
+    if order is Order.INCOMPARABLE:
+        lacks, exceeds = MARIADB.distance(position, other), MARIADB.distance(other, position)
+        if bool(lacks) != bool(exceeds):
+            return Order.BEHIND if lacks else Order.AHEAD
+    return order
+
+
+def _ranks(keys: Mapping[int, tuple[int, ...]]) -> dict[int, int]:
+    order = sorted(set(keys.values()))
+    return {number: order.index(key) for number, key in keys.items()}
+
+
+def _has_role(table: Table, unit: Unit, role: int) -> bool:
+    return any(has.role == role and has.done for has in table.unit_assignments[unit.number].values())
+
+
+def runs(table: Table, unit: Unit) -> bool:
+    """Return True if a member's replica is a standby or a demoted primary, and neither starts nor stops."""
+    if unit.nodeid not in table.present or table.units[unit.number].presence in STOP_ANNOUNCED:
+        return False
+    return _has_role(table, unit, STANDBY) or _has_role(table, unit, QUIESCED)
+
+
+# The scheduler.
+
+
+def by_election(table: Table, group: Group, choice: Choice) -> Choice:
+    """Replace the scores by the election's, and give up a planned successor that has lost it."""
+    if not table.chooses_primary(group):
+        return choice
+    if any(map(table.may_be_active, group.units)):
+        return choice._replace(scores=_forecast(table, choice.scores or ()))
+    election = elect(table, group)
+    if election.cause is Cause.UNANSWERED:
+        return choice._replace(scores={})
+    before = {
+        instance: {unit: role if unit in election.scores else STANDBY for unit, role in roles.items()}
+        for instance, roles in choice.before.items()
+    }
+    return Choice(choice.units, before, election.scores)
+
+
+def _forecast(table: Table, standbys: Iterable[int]) -> dict[int, int]:
+    """Rank the successors of a primary that may still write. Positions of different ages do not compare."""
+    keys: dict[int, tuple[int, ...]] = {}
+    for number in standbys:
+        if (state := reported(table, table.cluster.units[number])) is not None:
+            keys[number] = state.is_following, state.is_applying, -table.positions[number].apply_lag
+    return _ranks(keys)
+
+
+def may_become_primary(table: Table, unit: Unit) -> bool:
+    """Return True unless a planned successor has yet to win the election."""
+    group = table.cluster.groups[unit.group]
+    if not table.chooses_primary(group) or any(map(table.may_be_active, group.units)):
+        return True
+    return unit.number in elect(table, group).scores
+
+
+def neutralise_scores(table: Table, group: Group) -> None:
+    """Give all members' replicas one score, unless an operator has barred them with a negative one.
+
+    The agent then holds no election of its own, which it would otherwise try and log in each monitor.
+    """
+    if not table.chooses_primary(group):
+        return
+    attributes = table.attributes
+    for unit in (table.cluster.units[number] for number in group.units):
+        assert unit.replica is not None
+        key = AttributeKey(unit.nodeid, SCORE_PREFIX + resource_name(unit.replica.name))
+        score = attributes.value(key)
+        if unit.nodeid not in table.present or parse_score(score or "") < 0:
+            continue
+        if parse_score(attributes.value(key._replace(persistent=True)) or "") < 0:
+            attributes.withdraw(key)  # it would hide the bar
+        elif score != NEUTRAL_SCORE:
+            attributes.put(key, NEUTRAL_SCORE, 0)
