@@ -1,4 +1,4 @@
-"""The cluster beside an agent that elects its primary by GTID, as `ocf:heartbeat:mariadb` does."""
+"""The `mariadb` agent elects the primary while a member runs the previous release."""
 
 import pytest
 
@@ -23,7 +23,10 @@ def play(world, *commands):
 
 
 def boot(world, count, agent=AGENT):
-    play(world, f"service db: agent = {agent}; standby = all", f"nodes {count}", "ready")
+    play(world, f"service db: agent = {agent}; standby = all", f"nodes {count}")
+    for node in world.agents:
+        node.is_previous_release = True
+    play(world, "ready")
 
 
 def database(world, name):

@@ -37,7 +37,10 @@ def play(world, *commands):
 
 
 def boot(world, count, agent=AGENT, *commands, roles="standby = all"):
-    play(world, f"service db: agent = {agent}; {roles}", f"nodes {count}", *commands, "ready")
+    play(world, f"service db: agent = {agent}; {roles}", f"nodes {count}", *commands)
+    for node in world.agents:
+        node.is_previous_release = agent != OTHER_AGENT  # otherwise MariaDB's scores do not count
+    play(world, "ready")
 
 
 def aisctl(world, *words):
@@ -165,7 +168,8 @@ def test_member_of_the_previous_release_changes_nothing(world):
 
 
 def test_simulated_operator_follows_the_advice():
-    outcome = run(parse("seed 1\nnodes 1 2\ninit fence=1 database=1 writer=1 empty=1\nheal 0\n"))
+    steps = "8 destroy 1\n8 unplug 2\n8 unplug 3\n"
+    outcome = run(parse(f"seed 1\nnodes 1 2 3\ninit fence=1 database=1 writer=1\nheal 20\n{steps}"))
     assert not outcome.violation
     first = next(entry for entry in outcome.history.logbook if isinstance(entry, Recovery))
-    assert first.steps[-1].endswith("aisctl service promote sql node1 --accept-data-loss")
+    assert any(step.endswith("aisctl service promote sql node2 --accept-data-loss") for step in first.steps)

@@ -1,4 +1,4 @@
-"""The simulated agent elects as `ocf:heartbeat:mariadb` does."""
+"""The simulated agent elects as `ocf:heartbeat:mariadb` does. Only the previous release lets it."""
 
 import pytest
 
@@ -22,7 +22,10 @@ def play(world, *commands):
 
 
 def boot(world, count, parameters=""):
-    play(world, f"service db: agent = {AGENT} {parameters}; standby = all", f"nodes {count}", "ready")
+    play(world, f"service db: agent = {AGENT} {parameters}; standby = all", f"nodes {count}")
+    for node in world.agents:
+        node.is_previous_release = True
+    play(world, "ready")
 
 
 def database(world, name):

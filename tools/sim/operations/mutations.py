@@ -6,10 +6,9 @@ from dataclasses import replace
 from importlib import import_module
 from typing import Any
 
-from aisexec.config.types.cluster import META
 from aisexec.services.failover.amf.admin import what_if
-from aisexec.services.failover.amf.drivers import replicas
 from aisexec.services.failover.amf.health import observer, service_failed
+from aisexec.services.failover.amf.table import elections
 from aisexec.services.fencing.boot_wait import BootWait
 from aisexec.services.ledger import changes, decision, terms
 from aisexec.services.ledger.charter import Use
@@ -101,15 +100,14 @@ def _what_if_trusts_broken_fence() -> Patches:
     return [(what_if, "_in_effect", lambda view, nodeid, release: release)]
 
 
-@mutation("score-awaited-forever", "the status offers no way out of a wait for a score", NEXT_STEPS)
-def _score_awaited_forever() -> Patches:
-    return [(service_failed, "awaits_score", lambda service: None)]
+@mutation("election-awaited-forever", "the status offers no way out of a wait for a primary", NEXT_STEPS)
+def _election_awaited_forever() -> Patches:
+    return [(service_failed, "awaits_election", lambda service: None)]
 
 
-@mutation("election-among-fewer", "an agent is told of fewer replicas than its service has", "lost rows")
+@mutation("election-among-fewer", "a primary is chosen without a current replica's position", "lost rows")
 def _election_among_fewer() -> Patches:
-    variables = replicas.clone_variables
-    return [(replicas, "clone_variables", lambda *about: variables(*about) | {f"{META}clone_max": "2"})]
+    return [(elections._Electorate, "_missing", lambda self: None)]
 
 
 @mutation("go-on-unmarked", "the status does not say that go-on can lose data", NEXT_STEPS)
