@@ -79,7 +79,7 @@ class Witness:
             self._promised[row] = self._server.node.now
 
     def on_started(self) -> None:
-        self._judged_since = self._demoted_at = inf
+        self._judged_since = self._demoted_at = self._waits_since = inf
 
     def on_demoted(self) -> None:
         if self.is_sound and self._judged_since < inf:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
+from aisexec_tools.sim.checkers.survivable import FLAPPING_TIME
 from aisexec_tools.sim.plans.plan import NetworkProfile, Plan, Setup
 from aisexec_tools.sim.plans.step import Step
 
@@ -70,7 +71,7 @@ class _Story:
                 self.step("restart", node, draw.choice((0.3, 3)))
             case "cable":
                 self.step("cable", node, "out", then=draw.choice((2.0, 15.0)))
-                self.step("cable", node, "in")
+                self.step("cable", node, "in", then=FLAPPING_TIME)
             case "blackout" | "shutdown":
                 for node in draw.sample(self._nodes, len(self._nodes)):
                     self.step("unplug" if event == "blackout" else "leave", node)
