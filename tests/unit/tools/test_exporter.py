@@ -55,7 +55,7 @@ HEALTH = ClusterHealth(
     (
         ServiceHealth("web", Health.HEALTHY, active=("one",), standby=("three",)),
         ServiceHealth("old", Health.STOPPED),
-        ServiceHealth("mail", Health.DEGRADED),
+        ServiceHealth("mail", Health.DEGRADED, lag={"three": {"received": 0, "applied": 7}}),
         ServiceHealth("vm", Health.UNKNOWN),
         ServiceHealth("db", Health.FAILED, UGLY, "Promote it.", may_lose_data=True),
     ),
@@ -125,6 +125,7 @@ def test_health_metrics_repeat_the_model() -> None:
     assert current("service_health") == {(each.name, each.state) for each in HEALTH.services}
     assert found["service_health", ("web", "failed")] == 0
     assert current("service_role") == {("one", "active", "web"), ("three", "standby", "web")}
+    assert found["service_replica_lag_seconds", ("three", "mail", "applied")] == 7
     assert [found["service_state", (each.name,)] for each in HEALTH.services] == [0, 0, 1, 2, 2]
 
 
