@@ -90,6 +90,39 @@ def test_operator_ends_the_wait_at_once():
         assert len(cluster.lost_rows()) == 300
 
 
+@pytest.mark.parametrize("event", ["power-off node1", "shut-down node1"])
+def test_last_primary_that_returns_ends_the_wait(event):
+    with databases() as cluster:
+        lock_table(cluster)
+        cluster.play(event)
+        cluster.run(30)
+        cluster.play("power-on node1")
+        assert cluster.wait_for_primary() == "node1"
+        assert not cluster.lost_rows()
+
+
+def test_wait_outlasts_a_restart_of_the_daemon():
+    with databases(3) as cluster:
+        cluster["node3"].apply_rate = 0
+        replica = lock_table(cluster, is_parallel=True)
+        cluster.play("power-off node1")
+        cluster.run(30)
+        cluster.play("restart-daemon node2 1")
+        cluster.run(30)
+        assert (cluster.primary, len(replica.relay_log)) == (None, 300)
+        replica.apply_rate = 1000
+        assert cluster.wait_for_primary(5) == "node2"
+        assert not cluster.lost_rows()
+
+
+def test_backlog_of_another_replica_does_not_delay_the_successor():
+    with databases(3) as cluster:
+        lock_table(cluster, "node2", is_parallel=True)
+        cluster.play("power-off node1")
+        assert cluster.wait_for_primary(20) == "node3"
+        assert not cluster.lost_rows()
+
+
 def test_status_names_the_error_of_a_stopped_sql_thread():
     with databases() as cluster:
         replica = lock_table(cluster)
@@ -117,6 +150,21 @@ def test_stop_of_the_service_lets_the_replica_apply_its_relay_log():
 
 
 # Failed checks.
+
+
+@pytest.mark.parametrize("lead", [0, 3])
+def test_failed_check_restarts_no_replica_until_a_successor_is_promoted(lead):
+    with databases() as cluster:
+        replica = lock_table(cluster)
+        starts = replica.starts
+        cluster.play("fail node2 monitor 1 20")
+        cluster.run(lead)
+        cluster.play("power-off node1")
+        cluster.run(35)
+        assert (replica.starts, len(replica.relay_log)) == (starts, 300)
+        replica.apply_rate = 1000
+        assert cluster.wait_for_primary(5) == "node2"
+        assert not cluster.lost_rows()
 
 
 @pytest.mark.parametrize("agent", AGENTS)
@@ -170,6 +218,16 @@ def test_replica_without_the_last_writes_is_stale_and_the_service_waits_for_the_
 
 
 @pytest.mark.parametrize("agent", AGENTS)
+def test_shutdown_hands_over_to_the_replica_that_has_the_last_writes(agent):
+    with databases(3, agent) as cluster:
+        cluster["node2"].link = Link.SILENT
+        cluster["node1"].write(10)
+        begin_shutdown(cluster)
+        assert cluster.wait_for_primary(10) == "node3"
+        assert not cluster.lost_rows()
+
+
+@pytest.mark.parametrize("agent", AGENTS)
 def test_replica_that_did_not_answer_is_compared_with_the_last_position_later(agent):
     with databases(2, agent) as cluster:
         replica = cluster["node2"]
@@ -188,11 +246,36 @@ def test_replica_that_did_not_answer_is_compared_with_the_last_position_later(ag
 
 
 @pytest.mark.parametrize("agent", AGENTS)
+def test_primary_that_loses_power_during_its_wait_is_still_awaited(agent):
+    with databases(2, agent) as cluster:
+        fall_behind(cluster, rows=1000, rate=10)
+        cluster.later(0, cluster.world.node("node1").leave)
+        cluster.run(8)
+        assert "waits until the replicas have received its last writes" in cluster.health().reason
+        cluster.play("power-off node1")
+        cluster.run(60)
+        assert cluster.primary is None
+        cluster.play("power-on node1")
+        assert cluster.wait_for_primary() == "node1"
+
+
+@pytest.mark.parametrize("agent", AGENTS)
 def test_primary_whose_query_fails_is_succeeded_as_after_a_loss(agent):
     with databases(2, agent) as cluster:
         cluster["node1"].query_error = "Too many connections"
         assert begin_shutdown(cluster) < 4
         assert cluster.wait_for_primary(10) == "node2"
+
+
+@pytest.mark.parametrize("agent", AGENTS)
+def test_restart_of_a_primary_with_an_address_waits_for_the_replica(agent):
+    with databases(2, agent, lines=("every = 2s", "address = 192.0.2.12/24")) as cluster:
+        starts = cluster["node1"].starts
+        fall_behind(cluster, rows=30, rate=10)
+        cluster.aisctl("service restart db/node1 --no-wait")
+        assert cluster.wait(lambda: not cluster["node1"].runs or cluster["node1"].starts > starts)
+        assert not cluster.lost_rows("node2")
+        assert cluster.wait_for_primary() == "node1"
 
 
 def test_last_position_is_void_once_that_primary_is_promoted_again():

@@ -7,11 +7,30 @@ from aisexec.services.failover.amf.health.replicas import promote
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, list_units
 from aisexec.services.failover.amf.health.targets import remedy
 from aisexec.services.failover.amf.health.view import Verdict
-from aisexec.services.failover.amf.table.last_position import has_backlog, includes, may_lack_last_position
-from aisexec.services.failover.amf.table.positions import final, has_reported_final, uses_positions
+from aisexec.services.failover.amf.table.last_position import (
+    has_backlog,
+    includes,
+    last_position,
+    may_lack_last_position,
+)
+from aisexec.services.failover.amf.table.positions import (
+    final,
+    has_reported_final,
+    primary_of,
+    uses_positions,
+)
 from aisexec.services.failover.amf.table.replica_record import DataState
-from aisexec_ipc.status.advice import Act, Advice, Condition, Fact, act
+from aisexec_ipc.status.advice import WAIT, Act, Advice, Condition, Fact, act
 from aisexec_ipc.status.health import Health
+
+
+def awaits_receipt(service: ServiceFacts, unit: Unit) -> Verdict | None:
+    """Return a verdict if a demoted primary waits for its replicas."""
+    table = service.table
+    if primary_of(table, service.group) is not unit or last_position(table, service.group) is None:
+        return None
+    reason = f"It is read-only on {unit.label}, and waits until the replicas have received its last writes."
+    return Verdict(Health.FAILED, reason, WAIT, in_transition=True)
 
 
 def awaits_backlog(service: ServiceFacts) -> Verdict | None:

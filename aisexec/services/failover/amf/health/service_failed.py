@@ -8,7 +8,7 @@ from typing import Final
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.config.types.disks import is_kernel_name, source_of
 from aisexec.services.failover.amf.cluster.disks import MOUNT_ONCE
-from aisexec.services.failover.amf.health.backlog import awaits_backlog
+from aisexec.services.failover.amf.health.backlog import awaits_backlog, awaits_receipt
 from aisexec.services.failover.amf.health.elections import awaits_election
 from aisexec.services.failover.amf.health.nodes import end_maintenance
 from aisexec.services.failover.amf.health.progress import are_dependencies_coming
@@ -229,6 +229,8 @@ def _starting_or_stopping(service: ServiceFacts) -> Verdict:
     if unit.nodeid in view.votes.without_quorum:
         reason = f"It cannot run on {unit.label}: {NO_VOTE}."
         return Verdict(Health.FAILED, reason, view.repair_vote([unit.nodeid]))
+    if verdict := awaits_receipt(service, unit):
+        return verdict
     verb = "starting" if service.assignments[unit.number].role is ACTIVE else "stopping"
     reason = f"It is {verb} on {unit.label}"
     pending = table.units[unit.number].step

@@ -19,8 +19,9 @@ from aisexec.services.failover.amf.table.positions import reported, uses_positio
 from aisexec.services.failover.amf.table.records import NONE, STOP_ANNOUNCED
 from aisexec.totem.types import LOG_WARNING
 
-POLL_INTERVAL: Final = 0.02
-"""Seconds between two looks at the latest answers. The service is down meanwhile."""
+POLL_INTERVAL_MIN: Final = 0.01
+POLL_INTERVAL_MAX: Final = 0.25
+"""The bounds of the back-off, in seconds, between two looks at the answers. The service is down meanwhile."""
 
 ANSWER_WAIT_MAX: Final = 2 * ANSWER_TIME
 """The seconds for a running query and the last one. Without an answer, the demotion counts as a loss."""
@@ -41,7 +42,8 @@ class Receipt:
     def __init__(self, unit: LocalUnit, replica: Component, *, stops: bool) -> None:
         self._unit = unit
         self._replica = replica
-        self._stops = stops
+        self._is_move = not (stops or unit.is_assigned_active)
+        """True if the replica can get the active role back without a stop."""
         self._gains: dict[int, tuple[str | None, float]] = {}
         """What each replica's node has reported as received, and since when."""
 
@@ -76,11 +78,13 @@ class Receipt:
     @property
     def _may_wait(self) -> bool:
         """False also once a move has been given up, because this replica is then promoted again."""
-        return self._is_sound and (self._stops or not self._unit.is_assigned_active)
+        return self._is_sound and not (self._is_move and self._unit.is_assigned_active)
 
     def _wait(self, is_pending: Callable[[], bool], deadline: float) -> Task:
-        while self._may_wait and is_pending() and self._now + POLL_INTERVAL < deadline:
-            yield from self._unit.env.waiter.sleep(POLL_INTERVAL)
+        interval = POLL_INTERVAL_MIN
+        while self._may_wait and is_pending() and self._now + interval < deadline:
+            yield from self._unit.env.waiter.sleep(interval)
+            interval = min(1.2 * interval, POLL_INTERVAL_MAX)
 
     def _ask(self) -> Task:
         """Return the position of the server if that accepts no more writes, and otherwise None."""
