@@ -219,6 +219,13 @@ def test_diverged_replica_never_becomes_current():
         assert "copy of the primary's" in cluster.health().next_step
 
 
+def test_current_replica_is_stale_once_it_has_diverged():
+    with databases(2, lines=("every = 60s",)) as cluster:
+        cluster["node2"].write_as_root()
+        cluster["node1"].write(1)
+        assert turns_stale(cluster, POLLS)
+
+
 def test_one_of_two_replicas_is_stale_while_the_primary_waits_for_the_other():
     with databases(3) as cluster:
         cluster.start_writer()

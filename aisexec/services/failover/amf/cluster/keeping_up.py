@@ -95,6 +95,10 @@ class KeepingUp:
         state = reported(table, unit)
         if state is None:
             return has_not_waited
+        # A diverged replica goes on receiving, but cannot apply. A later answer alone can seem diverged too.
+        answers = [state, *earlier.state] if earlier is not None and earlier.state else []
+        if {self._database.compare(one.applied, primary.applied) for one in answers} == {Order.DIVERGED}:
+            return True
         if self._database.compare(state.received, primary.applied).has_all:
             return False
         # A restart discards the relay log, with the writes that the replica has acknowledged.
