@@ -259,6 +259,38 @@ def test_primary_that_loses_power_during_its_wait_is_still_awaited(agent):
         assert cluster.wait_for_primary() == "node1"
 
 
+def test_shutdown_of_all_nodes_gives_the_replica_the_last_writes():
+    with databases(3, "redis") as cluster:
+        fall_behind(cluster, rows=260, rate=10)
+        for node in cluster.world.agents:
+            cluster.later(0, node.leave)
+        assert cluster.wait(lambda: not any(node.up for node in cluster.world.agents), 40)
+        assert not cluster.lost_rows("node2")
+
+
+def test_wait_does_not_outlast_the_lease():
+    with databases(3, "redis", is_fenced=False) as cluster:
+        cluster["node3"].receive_rate = 10
+        fall_behind(cluster, rows=1000, rate=10)
+        cluster.later(0, cluster.world.node("node1").leave)
+        cluster.run(3)
+        cluster.play("isolate node1")
+        assert cluster.wait(lambda: not cluster["node1"].runs, 15)
+        cluster.run(60)
+        assert cluster.primary is None
+
+
+@pytest.mark.parametrize("agent", AGENTS)
+def test_daemon_that_is_killed_during_the_wait_loses_no_row(agent):
+    with databases(2, agent) as cluster:
+        fall_behind(cluster, rows=100, rate=10)
+        cluster.aisctl("service stop db --no-wait")
+        cluster.run(3)
+        cluster.play("kill-daemon node1 1", "settle", "aisctl service start db")
+        assert cluster.wait_for_primary()
+        assert not cluster.lost_rows()
+
+
 @pytest.mark.parametrize("agent", AGENTS)
 def test_primary_whose_query_fails_is_succeeded_as_after_a_loss(agent):
     with databases(2, agent) as cluster:

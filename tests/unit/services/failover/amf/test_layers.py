@@ -34,7 +34,9 @@ MAY_IMPORT = {
     },
 }  # fmt: skip
 
-HELD_BY_UNITS = {"role", "own_attribute", "own_view", "owed_notifications", "driver", "switchover"}
+HELD_BY_UNITS = {
+    "role", "own_attribute", "own_view", "own_last_position", "owed_notifications", "driver", "switchover",
+}  # fmt: skip
 """The lower half of replica/, which a `LocalUnit` holds. The upper half works on a `LocalUnit`."""
 
 BELOW_REPLICA_TASKS = {"unit_state", "unit_reports", "waits", "reachable", "action_results"}
