@@ -69,13 +69,17 @@ class Witness:
         return node.serving and node.executive.sync.protocol_level >= LEVEL_2_0_0
 
     @property
+    def _has_previous_release(self) -> bool:
+        node = self._server.node
+        return any(peer.incarnation in node.world.history.previous_release for peer in node.peers.values())
+
+    @property
     def _can_decide(self) -> bool:
         node = self._server.node
         return self._has_todays_rules and node.executive.quorate and not node.paused
 
     def on_acknowledged(self, row: Row) -> None:
-        others = self._server.servers().values()
-        if not any(server.node.is_previous_release for server in others):
+        if not self._has_previous_release:
             self._promised[row] = self._server.node.now
 
     def on_started(self) -> None:
@@ -95,7 +99,7 @@ class Witness:
         kept, servers = set(server.rows), list(server.servers().values())
         held = {one.node.nodeid: set(one.received) for one in servers if one.runs}
         losses = tuple(loss for one in servers for loss in one.witness._give_up(kept, held))
-        if losses and not any(one.node.is_previous_release for one in servers):
+        if losses and not self._has_previous_release:
             server.node.guard.components.record(GIVEN_UP, server.component, server.agent, losses)
 
     def _give_up(self, kept: set[Row], held: dict[int, set[Row]]) -> list[Loss]:

@@ -11,7 +11,7 @@ from aisexec_tools.sim.operations.operator import Operator
 from aisexec_tools.sim.operations.probes import Probes
 from aisexec_tools.sim.operations.terminal import Terminal
 from aisexec_tools.sim.operations.trial import put_to_the_test
-from aisexec_tools.sim.plans.plan import OPERATOR_VERBS, Plan, Votes
+from aisexec_tools.sim.plans.plan import OPERATOR_VERBS, Plan, Step, Votes
 from aisexec_tools.sim.plans.steps import StepRunner
 from aisexec_tools.sim.services.amf.cluster import DISK_KEY
 
@@ -31,6 +31,9 @@ class OperatedSimulation(Simulation):
         history.weights, history.voted_for = dict.fromkeys(site.members, 1), site.arbiter.voted_for
         history.shares_fence_network = bool(plan.setup.shared)
         for nodeid in site.members:
+            site.machines[nodeid].is_previous_release = (
+                Step(0.0, "release", (str(nodeid), "previous")) in plan.steps
+            )
             site.later(0.0, site.machines[nodeid].start)
         faults = plan.with_steps(step for step in plan.steps if step.verb not in OPERATOR_VERBS)
         self.conductor = StepRunner(site, faults)

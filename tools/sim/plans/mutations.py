@@ -45,6 +45,7 @@ from aisexec_tools.sim.cluster.watched import WatchedExecutive
 from aisexec_tools.sim.durable.mutations import MUTATIONS as DURABLE_MUTATIONS
 from aisexec_tools.sim.edits.mutations import MUTATIONS as EDIT_MUTATIONS
 from aisexec_tools.sim.guard.mutations import MUTATIONS as GUARD_MUTATIONS
+from aisexec_tools.sim.operations.database_mutations import MUTATIONS as DATABASE_MUTATIONS
 from aisexec_tools.sim.operations.mutations import MUTATIONS as OPERATOR_MUTATIONS
 from aisexec_tools.sim.plans import ledger_faults, needless_faults
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
@@ -59,6 +60,7 @@ MUTATIONS.update(needless_faults.MUTATIONS)
 MUTATIONS.update(DURABLE_MUTATIONS)
 MUTATIONS.update(GUARD_MUTATIONS)
 MUTATIONS.update(OPERATOR_MUTATIONS)
+MUTATIONS.update(DATABASE_MUTATIONS)
 MUTATIONS.update(EDIT_MUTATIONS)
 
 
