@@ -22,8 +22,8 @@ grant insert, select on d.* to {USER};
 LAG = 50
 """The number of acknowledged rows that a locked replica has not applied."""
 
-SLOW_COMMIT = 0.1
-"""Seconds that a replica needs for each commit of a backlog. It sleeps, and so needs no processor."""
+SLOW_COMMIT = 0.01
+"""Seconds that a replica sleeps in each commit of a backlog. It still gains on the writer."""
 
 
 class Database(Replicated):

@@ -140,12 +140,14 @@ class Replicated(ABC):
 
     def evidence(self):
         script = f"""set +e
-            aisctl status; aisctl service show db; aisctl service history db | tail -15
             {self.server_evidence}
-            journalctl --no-pager -t aisexec | grep -F '[AMF' | tail -20
+            journalctl --no-pager -t aisexec | grep -F '[AMF' | tail -12
         """
         running = self.servers.running()
-        return "\n".join(f"--- {name}\n{self.servers[name].call(script)[1]}" for name in running)
+        cluster = "set +e; aisctl status; aisctl service show db; aisctl service history db | tail -20"
+        parts = [self.servers[name].call(cluster)[1] for name in running[:1]]
+        parts += [f"--- {name}\n{self.servers[name].call(script)[1]}" for name in running]
+        return "\n".join(parts)
 
     def with_address(self):
         return [name for name in self.servers.running() if self.address in self.servers[name].host.ip("a")]
