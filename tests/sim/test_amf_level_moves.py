@@ -44,7 +44,7 @@ def assert_refused(cluster, line, cause):
     assert command.status == 1
     assert "db stays on node1" in command.errors
     assert cause in " ".join(command.errors.split())
-    assert command.ended - command.began < MOVE_WAIT_MAX + 3
+    assert command.until - command.at < MOVE_WAIT_MAX + 3
     cluster.run(5)
     assert not outage
     assert not cluster.table().admin
@@ -170,7 +170,7 @@ def test_move_goes_back_if_the_target_stops_applying(line, is_parallel):
 
         at_demotion(cluster, lock_table)
         command = assert_went_back(cluster, line)
-        assert MOVE_FINISH_MAX < command.ended - command.began < MOVE_FINISH_MAX + 10
+        assert MOVE_FINISH_MAX < command.until - command.at < MOVE_FINISH_MAX + 10
         cluster["node2"].apply_rate = inf
         assert cluster.wait(lambda: cluster.health().state == "healthy")
         assert cluster.aisctl(line).status == 0
