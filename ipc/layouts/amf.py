@@ -29,12 +29,6 @@ HEALTHCHECK_KEY_MAX: Final = 32
 NO_OP: Final = CsError.CONTEXT_NOT_FOUND
 """SA_AIS_ERR_NO_OP, which shares this number: the entity is already in the requested state."""
 
-CATCHING_UP: Final = "Waiting to move "
-"""The beginning of the lines of WHY that give the progress of a command which waits for a replica."""
-
-MOVE_ABANDONED: Final = "move abandoned: "
-"""The beginning of the history's note that a service goes back to its demoted primary."""
-
 ANY_NUMBER: Final = 0xFFFFFFFF
 """The `room` value of a caller that accepts any number of members."""
 

@@ -1,10 +1,16 @@
-"""The answers to the request PLAN, from which `aisctl` chooses the next step of a rolling command."""
+"""What `aisctl` learns about moves: the answers to PLAN for its rolling commands, and two texts."""
 
 from __future__ import annotations
 
 import json
 from dataclasses import asdict, dataclass, fields
-from typing import Any, Self
+from typing import Any, Final, Self
+
+CATCHING_UP: Final = "Waiting to move "
+"""The beginning of the lines of WHY that give the progress of a command which waits for a replica."""
+
+MOVE_ABANDONED: Final = "move abandoned: "
+"""The beginning of the history's note that a service goes back to its demoted primary."""
 
 
 @dataclass(frozen=True)

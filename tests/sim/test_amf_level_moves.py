@@ -6,6 +6,7 @@ import pytest
 
 from aisexec.services.failover.amf.limits import MOVE_FINISH_MAX, MOVE_WAIT_MAX
 from aisexec_tools.sim.cluster.database import Link
+from tests.conftest import variant
 from tests.harness.shared.sim.databases import databases
 
 COMMANDS = ["service move db node2", "node standby node1"]
@@ -69,7 +70,7 @@ def test_healthy_service_moves_under_a_writer(agent, line, count):
 @agents
 @commands
 @pytest.mark.parametrize("link", [Link.REFUSED, Link.SILENT])
-@pytest.mark.parametrize("delay", [0.3, 40])
+@pytest.mark.parametrize("delay", [0.3, variant(40)])
 def test_move_to_a_replica_with_a_broken_link_is_refused(agent, line, link, delay):
     with databases(2, agent) as cluster:
         cluster.start_writer()
@@ -144,6 +145,16 @@ def test_timeout_during_the_wait_withdraws_the_command(line):
         assert "nothing has moved" in command.errors
         cluster.run(40)
         assert not outage
+
+
+def test_standby_is_refused_if_the_target_is_lost_during_the_wait():
+    with databases() as cluster:
+        with_backlog(cluster, 20)
+        cluster.later(3, cluster.world.node("node2").power_off)
+        command = cluster.aisctl("node standby node1", on="node1")
+        assert command.status == 1
+        assert "the position of node2 is unknown" in command.errors
+        assert not cluster.table().admin
 
 
 def assert_went_back(cluster, line):
@@ -243,6 +254,14 @@ def test_failback_that_has_gone_back_is_not_repeated_at_once():
         cluster["node1"].apply_rate = inf
         assert not cluster.wait(lambda: cluster.primary != "node2", 120)
         assert cluster.wait(lambda: cluster.primary == "node1", 240)
+        assert not cluster.lost_rows()
+
+
+def test_primary_that_fails_too_often_is_not_held():
+    with databases(lines=("every = 2s", "migration_threshold = 1")) as cluster:
+        cluster.start_writer()
+        cluster.play("crash node1 db")
+        assert cluster.wait(lambda: cluster.primary == "node2", 15)
         assert not cluster.lost_rows()
 
 

@@ -70,6 +70,10 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec_tools.amf.fence_commands": {
         "aisexec.config", "aisexec.services.fencing.fence_topology", "libais", "aisexec_tools.amf",
     },
+    # It prints a command's progress while the call waits.
+    "aisexec_tools.amf.catch_up": {
+        "aisexec_ipc.status", "aisexec_ipc.waiting", "libais", "aisexec_tools.amf", "aisexec_tools.common",
+    },
     # This command runs the alerts as the daemon does.
     "aisexec_tools.aisctl.alert": {
         "aisexec.config", "aisexec.services", "aisexec_guard", "libais", "aisexec_tools.aisctl",

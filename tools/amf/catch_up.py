@@ -7,7 +7,7 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from aisexec_ipc.layouts.amf import CATCHING_UP, MOVE_ABANDONED
+from aisexec_ipc.status.rolling import CATCHING_UP, MOVE_ABANDONED
 from aisexec_ipc.waiting import Readable, ThreadWaiter
 from aisexec_tools.amf.admin_commands import CONNECT_TIMEOUT, named
 from aisexec_tools.amf.deadline import DefaultTimeout
@@ -71,7 +71,7 @@ def lifted_lock(
     amf: Handle, operation: Operation, before: Sequence[Row], now: Sequence[Row], name: str
 ) -> str:
     """Return why the lock of a node or a unit has been removed again, if a failed move has done that."""
-    own = named(now, name) if operation in _LOCKS else ()
+    own = named(now, name) if operation in _LOCKS else []
     if not any(row.entity in (Entity.NODE, Entity.UNIT) and row.admin == Admin.UNLOCKED for row in own):
         return ""
     held = {row.name for row in before if row.entity is Entity.ASSIGNMENT and row.nodeid == own[0].nodeid}

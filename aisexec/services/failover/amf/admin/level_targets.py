@@ -25,8 +25,9 @@ from aisexec.services.failover.amf.table.positions import follows, report_of, us
 from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.amf import CATCHING_UP, Entity, Operation
+from aisexec_ipc.layouts.amf import Entity, Operation
 from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Advice
+from aisexec_ipc.status.rolling import CATCHING_UP
 
 _MOVING: Final = (Operation.SI_SWAP, Operation.LOCK, Operation.SHUTDOWN)
 
@@ -36,7 +37,8 @@ class LevelTargets:
 
     def __init__(self, moves: PlannedMoves) -> None:
         self._moves = moves
-        self._catch_ups: dict[int, CatchUp] = {}
+        self._catch_ups: dict[int, tuple[CatchUp, list[Unit]]] = {}
+        """The measurement and the targets of each primary."""
         self.command: AdminCommand | None = None
         self.progress: list[str] = []
         """A line for each service that the command waits for."""
@@ -51,11 +53,15 @@ class LevelTargets:
         earlier, self._catch_ups = self._catch_ups, {}
         if command is None or command.operation not in _MOVING:
             return
-        for primary, targets in _moves(table, command):
-            catch_up = earlier.get(primary.number)
+        for primary, replicas in _moves(table, command):
+            catch_up, former = earlier.get(primary.number, (None, []))
             if catch_up is None or catch_up.primary is not primary:  # a reload makes new units
-                catch_up = self._moves.catch_up(primary)
-            self._catch_ups[primary.number] = catch_up
+                catch_up, former = self._moves.catch_up(primary), []
+            # The loss of the only target during the wait must not turn a move into a stop.
+            targets = replicas or former
+            if not targets:
+                continue
+            self._catch_ups[primary.number] = catch_up, targets
             progress = catch_up.advance(targets)
             label = table.cluster.groups[primary.group].label
             if progress is Progress.LEVEL:
@@ -98,25 +104,29 @@ def _moves(table: Table, command: AdminCommand) -> Iterator[tuple[Unit, list[Uni
     is_valid = validate(table, command).error is CsError.OK
     if command.operation is Operation.SI_SWAP and command.target.entity is Entity.INSTANCE:
         source, destination = units_to_swap(table, command)
-        if source is None or destination is None or units[destination] not in _replicas(table, units[source]):
+        if source is None or destination is None or not _is_measurable(table, units[source]):
             return
         # Catching up makes a stale replica promotable. It removes no other cause of a refusal.
-        if is_valid or destination not in (table.scores(table.cluster.groups[units[source].group]) or ()):
+        is_promotable = destination in (table.scores(table.cluster.groups[units[source].group]) or ())
+        if _could_succeed(table, units[destination]) and (is_valid or not is_promotable):
             yield units[source], [units[destination]]
     for primary in locked_primaries(table, command) if is_valid else ():
-        if replicas := _replicas(table, primary):
+        if _is_measurable(table, primary):
             group = table.cluster.groups[primary.group]
+            replicas = [units[number] for number in group.units if _could_succeed(table, units[number])]
             chosen = planned_primary(table, plan_without(table, [group], {primary.nodeid}), group)
             yield primary, [unit for unit in replicas if unit is chosen] or replicas
 
 
-def _replicas(table: Table, primary: Unit) -> list[Unit]:
-    """Return the running replicas that could succeed a sound primary, if the cluster knows of positions."""
+def _is_measurable(table: Table, primary: Unit) -> bool:
+    """Return True if a unit is a confirmed primary that reports its position, and could be demoted."""
     group = table.cluster.groups[primary.group]
-    if not uses_positions(table, group) or primary.number not in table.actives(group.instances[0]):
-        return []
-    if not table.can_stop(primary):
-        return []
-    units = (table.cluster.units[number] for number in group.units)
-    usable = (unit for unit in units if is_standby(table, unit) and table.is_in_service(unit))
-    return [unit for unit in usable if not (table.is_stalled(unit) or table.is_barred_by_agent(unit))]
+    is_primary = primary.number in table.actives(group.instances[0])
+    return is_primary and uses_positions(table, group) and table.can_stop(primary)
+
+
+def _could_succeed(table: Table, unit: Unit) -> bool:
+    """Return True if a unit runs a replica that only its data can keep from being promoted."""
+    if not (is_standby(table, unit) and table.is_in_service(unit)):
+        return False
+    return not (table.is_stalled(unit) or table.is_barred_by_agent(unit))

@@ -117,7 +117,7 @@ class PlannedMoves:
             self._time_demotion(move, unit)
             return True
         move.overdue_at = None
-        held = [table.cluster.units[number] for number in group.units if number in table.held_moves]
+        held = [table.cluster.units[one] for one in group.units if table.held_moves.get(one) is False]
         if held and actives:
             return self._measure(move, unit, held[0])
         move.catch_up = None

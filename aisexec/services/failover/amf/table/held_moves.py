@@ -23,6 +23,8 @@ def held_target(table: Table, group: Group, plan: Plan) -> tuple[int, int] | Non
         source = next((table.cluster.units[number] for number in table.actives(instance)), None)
     if source is None or target is None or source is target or table.held_moves.get(target.number):
         return None
+    if source.number in table.recovering:  # it has failed, and keeps its role only during a restart
+        return None
     is_sound = source.number in table.actives(instance) or is_source(table, source)
     return (source.number, target.number) if is_sound and table.is_in_service(source) else None
 

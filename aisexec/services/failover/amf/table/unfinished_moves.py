@@ -22,7 +22,8 @@ from aisexec.services.failover.amf.table.records import ACTIVE, NONE, QUIESCED, 
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table, scopes
 from aisexec.services.failover.amf.table.switchovers import awaits_successor, is_source
-from aisexec_ipc.layouts.amf import MOVE_ABANDONED, Entity, Operation
+from aisexec_ipc.layouts.amf import Entity, Operation
+from aisexec_ipc.status.rolling import MOVE_ABANDONED
 
 
 def demoted_source(table: Table, group: Group) -> Unit | None:
