@@ -168,6 +168,22 @@ def test_empty_servers_elect():
         assert cluster.primary == "node1"
 
 
+def test_what_if_names_the_successor():
+    with databases(2) as cluster:
+        assert "unknown" not in cluster.text("node what-if node1")
+        assert "node2" in cluster.text("node what-if node1")
+
+
+def test_first_start_waits_for_all_nodes():
+    with databases(3, lines=("every = 2s", "enabled = no")) as cluster:
+        cluster.world.services["db"].remove("enabled = no")
+        cluster.play("aisctl node standby node3", "aisctl config apply amf.conf")
+        expect_wait(cluster, "node3 may have writes that the others lack")
+        assert ways_out(cluster)[0] == ("aisctl", "node", "unstandby", "node3")
+        cluster.play("aisctl node unstandby node3")
+        assert cluster.wait_for_primary() == "node1"
+
+
 # Going on without the last primary, or without another current replica.
 
 
@@ -293,6 +309,20 @@ def test_forced_promotion_ends_the_stored_positions():
         force(cluster, "node1")
         cluster.play("settle", "aisctl service stop db", "aisctl service start db")
         assert cluster.wait_for_primary() == "node1"
+
+
+def test_stored_position_follows_a_renamed_service():
+    with databases(3) as cluster:
+        backup = list(cluster["node1"].rows)
+        write(cluster)
+        cluster.play("shut-down node3", "settle", "aisctl service stop db")
+        cluster["node1"].rows, cluster["node2"].rows = list(backup), list(backup)
+        services = cluster.world.services
+        services["sql"] = services.pop("db")
+        cluster.play("aisctl config apply amf.conf", "aisctl service start sql --no-wait")
+        assert cluster.wait_for_primary(30) is None
+        assert cluster.health().name == "sql"
+        assert "the stale replica on node3 may have writes" in cluster.health().reason
 
 
 def test_diverged_stale_replica_blocks_nothing():

@@ -43,10 +43,12 @@ def _check_outage(history: History, outage: Outage) -> None:
 
 
 def _check_failover(history: History, trial: Trial, move: Move) -> None:
-    starts = (
-        event for event in _events(history, trial, "runs") if event.content[0].endswith(f"={move.service}")
-    )
-    start = next(starts, None)
+    own = (record for record in history.records if isinstance(record, Notified) and not record.pid)
+    promoted = (record.content[0] for record in own if record.event == "promoted")
+    # A replica runs before the failover, so only its promotion shows the takeover.
+    kind = "promoted" if any(name.endswith(f"={move.service}") for name in promoted) else "runs"
+    starts = _events(history, trial, kind)
+    start = next((event for event in starts if event.content[0].endswith(f"={move.service}")), None)
     deadline = trial.at + move.seconds / (1 - history.drift) + trial.slowness + STARTING
     if start is None:
         outcome = f"it had not started after {trial.until - trial.at:.2f} s"
