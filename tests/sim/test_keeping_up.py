@@ -45,6 +45,7 @@ def test_replica_that_receives_nothing_is_stale_after_the_limit_and_current_when
         assert not turns_stale(cluster, limit)
         assert turns_stale(cluster, POLLS)
         assert "node2: its replica lacks writes that the primary on node1 had" in degraded_by(cluster)
+        assert "ago, and its data is out of date" in degraded_by(cluster)
         why = cluster.text("service why db")
         assert "its data is out of date; its replica lacks writes" in why
         assert "connection to the database's port of node1" in why

@@ -43,7 +43,7 @@ def replica_problem(table: Table, unit: Unit) -> str:
     if is_untold(table, unit) and table.data_state(group, unit.nodeid) is DataState.STALE:
         return UNTOLD
     if is_standby(table, unit) and not is_barred(table, unit) and (problem := following_problem(table, unit)):
-        return UNTOLD if is_untold(table, unit) else problem
+        return UNTOLD if is_untold(table, unit) else with_staleness(table, unit, problem)
     if unit.number in (table.scores(group) or ()):
         return ""
     if is_barred(table, unit):
@@ -56,6 +56,12 @@ def replica_problem(table: Table, unit: Unit) -> str:
     if is_unscored and elects_by_gtid(table, group) and table.has_primary(group):
         return election_problem(table, group)  # this agent scores no replica beside a primary
     return UNSCORED if is_unscored else "its replica cannot be promoted yet"
+
+
+def with_staleness(table: Table, unit: Unit, problem: str) -> str:
+    """Add to the problem of a replica's server that the replica is stale, if it is."""
+    is_stale = table.data_state(table.cluster.groups[unit.group], unit.nodeid) is DataState.STALE
+    return f"{problem}, and its data is out of date" if is_stale else problem
 
 
 def repair_replica(table: Table, unit: Unit) -> Advice:

@@ -8,14 +8,22 @@ from aisexec.config.types.cluster import Redundancy, Unit
 from aisexec.config.types.disks import DISK_REMEDY
 from aisexec.services.failover.amf.health.following import primary_cause, replica_cause, unknown_primary
 from aisexec.services.failover.amf.health.nodes import end_maintenance
-from aisexec.services.failover.amf.health.replicas import UNSCORED, UNTOLD, is_standby, repair_replica
+from aisexec.services.failover.amf.health.replicas import (
+    UNSCORED,
+    UNTOLD,
+    is_standby,
+    repair_replica,
+    with_staleness,
+)
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, list_problems, list_units
 from aisexec.services.failover.amf.health.targets import NO_VOTE, clear_unit, remedy, repair_shortfall
 from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.messages import FIT, TroubleCause
 from aisexec.services.failover.amf.table.failures import is_exhausted, start_failure
+from aisexec.services.failover.amf.table.positions import follows
 from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.records import MAKE_IT_A_STEP
+from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import has_single_active
 from aisexec_ipc.layouts.amf import Entity
 from aisexec_ipc.status.advice import Act, Advice, Step, aisctl, configure, repair_fence
@@ -249,5 +257,10 @@ def _faulty_server(service: ServiceFacts) -> Verdict | None:
     causes += [(unit, primary_cause(table, unit)) for unit in service.active]
     for unit, cause in sorted(causes, key=lambda pair: pair[1].is_passing):
         if cause.text:
-            return Verdict(Health.DEGRADED, f"On {unit.label}, {cause.text}.", cause.advice)
+            reason = f"On {unit.label}, {with_staleness(table, unit, cause.text)}."
+            return Verdict(Health.DEGRADED, reason, cause.advice)
+    for unit in service.present:
+        if follows(table, unit) and table.data_state(service.group, unit.nodeid) is DataState.STALE:
+            reason = f"On {unit.label}, its replica follows the primary, but its data is still out of date."
+            return Verdict(Health.DEGRADED, reason, service.why)
     return None
