@@ -1,4 +1,4 @@
-"""MariaDB's agent compares the GTIDs of its replicas only after they have applied their relay logs."""
+"""Beside the previous release, MariaDB's agent compares GTIDs only after the relay logs are applied."""
 
 import pytest
 
@@ -41,7 +41,10 @@ def keep_in_relay_log(node, row):
 
 
 def test_replica_that_has_received_most_is_elected_although_it_has_not_applied_it(world):
-    play(world, f"service db: agent = {AGENT}; standby = all; every = 1s", "nodes 3", "ready")
+    play(world, f"service db: agent = {AGENT}; standby = all; every = 1s", "nodes 3")
+    for node in world.agents:
+        node.is_previous_release = True
+    play(world, "ready")
     first, second, third = (node.electing.database() for node in world.agents)
     second.source = third.source = ""
     first.write()

@@ -97,7 +97,7 @@ WAITS = {
     "election": Wait(
         {0: "power-on node1, power-on node2"},
         lambda run: run.node(1).serving and not run.holders("ip1"),
-        (0.7, 4), 2, 1, 2, ELECTING, "shut-down node1, settle, shut-down node2",
+        (0.7, 2), 2, 1, 2, ELECTING, "shut-down node1, settle, shut-down node2",
     ),
 }  # fmt: skip
 
@@ -112,7 +112,7 @@ SAMPLE = (
     ("early term", "reload", 2),
     ("silent device", "power cut", 8),
     ("inherited primary", "lost peer", 2),
-    ("election", "blackout", 4),
+    ("election", "blackout", 2),
 )
 
 
