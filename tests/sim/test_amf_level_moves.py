@@ -209,6 +209,39 @@ def test_standby_goes_back_if_the_target_is_lost():
         assert not cluster.table().admin
 
 
+@pytest.mark.parametrize("name", ["node1", "node2"])
+def test_standby_goes_back_after_a_restart_of_a_daemon(name):
+    with databases() as cluster:
+
+        def lock_table():
+            cluster["node2"].apply_rate = 0
+            cluster["node1"].write(5)
+
+        at_demotion(cluster, lock_table)
+        assert cluster.aisctl("node standby node1 --no-wait").status == 0
+        cluster.run(6)
+        cluster.play(f"restart-daemon {name} 1")
+        assert cluster.wait_for_primary(40) == "node1"
+        assert not cluster.table().admin
+        assert not cluster.lost_rows()
+        assert "move abandoned" in cluster.text("service history db")
+
+
+@pytest.mark.parametrize(
+    ("agent", "delay"),
+    [("mariadb", 0), ("mariadb", 3), ("redis", 0), ("redis", 40)],  # Redis's scores choose until it is stale
+)
+def test_standby_passes_over_a_replica_that_does_not_follow(agent, delay):
+    with databases(3, agent) as cluster:
+        cluster.start_writer()
+        cluster["node2"].link = Link.SILENT
+        cluster.run(delay)
+        command = cluster.aisctl("node standby node1")
+        assert command.status == 0, command.errors
+        assert cluster.primary == "node3"
+        assert not cluster.lost_rows()
+
+
 def test_standby_without_a_replica_stops_the_service():
     with databases(3) as cluster:
         cluster.aisctl("node standby node2")

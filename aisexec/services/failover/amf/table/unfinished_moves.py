@@ -98,7 +98,9 @@ def go_back_if_stale(table: Table, group: Group) -> None:
     source = demoted_source(table, group)
     if source is None or awaits_successor(table, group) or not is_source(table, source):
         return
-    if all(table.data_state(group, unit.nodeid) is DataState.STALE for unit in _targets(table, source)):
+    # A standby names no target, so any replica can take over.
+    targets = _successors(table, source) if _locks(table, source) else _targets(table, source)
+    if all(table.data_state(group, unit.nodeid) is DataState.STALE for unit in targets):
         demoted_at = table.assignments[group.instances[0]][source.number].since
         _go_back(table, source, "had not received the last writes", demoted_at)
 
