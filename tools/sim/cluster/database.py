@@ -156,6 +156,11 @@ class Database(ABC):
     def answers_at_once(self) -> bool:
         return not (self.query_time or self.query_error)
 
+    @property
+    def is_slow(self) -> bool:
+        """True while the server makes progress, but takes its time."""
+        return 0 < self.query_time < inf
+
     def has_applied(self, rows: Sequence[Row]) -> bool:
         return not rows or self.rows[len(rows) - 1 : len(rows)] == [rows[-1]]
 

@@ -78,6 +78,10 @@ class MariaDb(Database):
         return not self.is_writable and bool(self.source) and self.sql_runs
 
     @property
+    def is_slow(self) -> bool:
+        return super().is_slow or self.apply_rate < inf
+
+    @property
     def has_pending_commit(self) -> bool:
         return bool(self._pending)
 

@@ -23,6 +23,9 @@ AFTER_OUTAGE: Final = 7.0
 
 ELECTED: Final = "the agent would elect"
 
+SLOW_SERVER_MAX: Final = 120.0
+"""Seconds within which each plan's slow database has become fast again."""
+
 OVERTIME: Final = 5.0
 """Seconds beyond a prediction for which a failover is awaited, to learn how late it is."""
 
@@ -32,6 +35,9 @@ def put_to_the_test(site: Site, plan: Plan, operator: Operator, terminal: Termin
     if site.fence_devices.unreachable:  # the cluster cannot know of a broken device before its next test
         site.wait(max(0.0, site.fence_broken_at + TEST_INTERVAL + TEST_DELAY - site.now))
     site.wait(plan.fence.seconds, lambda: not site.fence_devices.stopping)  # nor of a cancelled `off`
+    # A predicted time includes no work of the service itself, such as applying a backlog.
+    servers = [server for machine in site.machines.values() for server in machine.databases.values()]
+    site.wait(SLOW_SERVER_MAX, lambda: not any(server.is_slow for server in servers))
     reading = _steady_status(site, operator)
     if reading is not None and reading.health.state is Health.HEALTHY:
         _disconnect(site, probes.host_of(probes.services[0]))

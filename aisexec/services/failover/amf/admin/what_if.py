@@ -11,6 +11,7 @@ from aisexec.config.types.failover_time import failover_times
 from aisexec.config.types.stop_time import with_awaited
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.findings import start_doubt
+from aisexec.services.failover.amf.health.following import failover_wait
 from aisexec.services.failover.amf.health.observer import Observer
 from aisexec.services.failover.amf.health.replicas import UNSCORED
 from aisexec.services.failover.amf.health.role_checks import NO_ROOM_TO_ELECT
@@ -82,6 +83,9 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
         needed = with_needed(table, cluster.groups[source.group])
         elected = {group.number for group in needed if group.leader_check}
         needs_election = bool(elected) and any(move.source.group in elected for move in moves)
+        numbers = {group.number for group in needed}
+        successors = (move.target for move in moves if move.target and move.target.group in numbers)
+        waits_for_data = (failover_wait(table, successor, lost) for successor in successors)
         if target is None:
             yield row._replace(note=_without_target(view, cluster.groups[source.group], lost, then))
         elif table.is_in_maintenance(target.nodeid):
@@ -92,6 +96,8 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
             yield row._replace(note=f"nobody: {NO_ROOM_TO_ELECT}")
         elif doubt := _doubt(table, target, doubted):
             yield row._replace(note=doubt)
+        elif wait := next(filter(None, waits_for_data), ""):
+            yield row._replace(note=f"nobody: {wait}")
         elif release is Release.OPERATOR:
             note = f"nobody until {takeover.ledger.fences.name_of(nodeid)} is confirmed off"
             if by_design is Release.FENCE:

@@ -16,6 +16,7 @@ from aisexec.services.failover.amf.table.positions import (
 )
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.failover.amf.table.stored_positions import followed_key
 from aisexec_ipc.layouts.amf import Presence
 from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Step, act, aisctl, configure
 
@@ -95,6 +96,23 @@ def unknown_primary(table: Table, unit: Unit) -> Cause:
     """Return the cause if a primary's query has failed. No replica can become current then."""
     cause = primary_cause(table, unit)
     return NO_CAUSE if cause.is_passing or reported(table, unit) is not None else cause
+
+
+def failover_wait(table: Table, successor: Unit, lost: Container[int]) -> str:
+    """Return why a successor would not be promoted after the loss of its primary, or else ""."""
+    group = table.cluster.groups[successor.group]
+    if not table.chooses_primary(group):
+        return ""
+    for unit in (table.cluster.units[number] for number in group.units):
+        if unit.nodeid in lost or table.data_state(group, unit.nodeid) is not DataState.CURRENT:
+            continue
+        if (state := reported(table, unit)) is None:
+            return f"the position of the replica on {unit.label} is unknown"
+        if table.attributes.value(followed_key(table, unit)) != state.run:
+            return f"the replica on {unit.label} has restarted, and has not followed since"
+        if unit.number == successor.number and state.applied != state.received and not state.is_applying:
+            return f"the replica on {unit.label} has stopped applying writes"
+    return ""
 
 
 def is_settling(table: Table, unit: Unit, bad_disks: Container[int]) -> bool:
