@@ -11,7 +11,8 @@ from aisexec.totem.types import LOG_ERR
 from aisexec_guard.protocol import SOCKET_SUFFIX
 
 if TYPE_CHECKING:
-    from aisexec.host.programs import GuardedPrograms, Log, Loop
+    from aisexec.host.programs import GuardedPrograms, Log
+    from aisexec.host.watchers import Loop
 
 
 class LazyPrograms:

@@ -17,12 +17,17 @@ from typing import Final, Protocol
 from aisexec.config.types.cluster import DLM_AGENT
 from aisexec.config.types.wrappers import without_wrappers
 from aisexec.host.guard_files import NoteFile, name_of, record_of
+from aisexec.host.kept_clients import KeptClients
+from aisexec.host.watchers import READ, WRITE, Loop, Watcher
 from aisexec.services.base.guard_requests import GuardRequests, disk_event
 from aisexec.services.base.programs import (
+    RELEASE_WITH_RESIDENT_CHECKS,
     RELEASE_WITHOUT_HANDOVER,
+    Command,
     GuardLost,
     ProgramEvent,
     Resumed,
+    is_at_least,
 )
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE, LOG_WARNING
 from aisexec.version import VERSION
@@ -59,25 +64,7 @@ SHUTDOWN_TIMEOUT: Final = 15.0
 
 HANGS: Final = "is not responding"
 
-READ: Final = 1
-WRITE: Final = 2
-
 Log = Callable[[int, str], object]
-
-
-class Watcher(Protocol):
-    """A watcher of the gevent loop."""
-
-    def start(self, callback: Callable[[], object]) -> None: ...
-    def stop(self) -> None: ...
-    def close(self) -> None: ...
-
-
-class Loop(Protocol):
-    """The part of the gevent loop that this module uses."""
-
-    def io(self, fd: int, events: int) -> Watcher: ...
-    def timer(self, after: float) -> Watcher: ...
 
 
 class Process(Protocol):
@@ -118,6 +105,7 @@ class GuardedPrograms(GuardRequests):
         self._clock = clock
         self._loop: Loop | None = None
         self._deliver: Callable[[ProgramEvent], object] = lambda event: None
+        self._clients: KeptClients | None = None
         self._watchers: list[Watcher] = []
         self._lease = float("-inf")
         self._slept = _slept(clock)
@@ -212,6 +200,8 @@ class GuardedPrograms(GuardRequests):
     def connect(self, loop: Loop, deliver: Callable[[ProgramEvent], object]) -> None:
         """Pass the guard's events to `deliver` from now on."""
         self._loop, self._deliver = loop, deliver
+        prefix = str(self._record.with_suffix(""))
+        self._clients = KeptClients(loop, self._clock, prefix, super().run, self.unwatch, deliver)
         self._watch()
         if self._incoming:
             self._later(0.0, self._handle_lines)
@@ -260,6 +250,11 @@ class GuardedPrograms(GuardRequests):
                 watcher.stop()
                 watcher.close()
         self._socket.close()
+        self._end_clients()
+
+    def _end_clients(self) -> None:
+        if self._clients is not None:
+            self._clients.clear()
 
     def write_note(self, content: bytes) -> None:
         self._note.write(content)
@@ -268,6 +263,13 @@ class GuardedPrograms(GuardRequests):
         return self._note.read()
 
     # Requests to the guard.
+
+    def run(self, number: int, component: str, command: Command, timeout: float) -> None:
+        can_keep = command.last_line and is_at_least(self._release, RELEASE_WITH_RESIDENT_CHECKS)
+        if can_keep and self._clients is not None:
+            self._clients.ask(number, component, command, timeout)
+        else:
+            super().run(number, component, command, timeout)
 
     def _send(self, request: Request) -> None:
         if self._socket.fileno() >= 0:  # otherwise the next guard will report Clean
@@ -328,6 +330,8 @@ class GuardedPrograms(GuardRequests):
             self._send(protocol.ReportCauses())
             self._on_recalled(report)
             return
+        if isinstance(report, protocol.Ran) and self._clients is not None and self._clients.on_ran(report):
+            return
         if isinstance(report, protocol.Held):
             self._held.append(report)
             return
@@ -337,6 +341,7 @@ class GuardedPrograms(GuardRequests):
         if isinstance(report, protocol.Clean):
             self._ready, self._has_inherited_lease = True, False
             self._logged.clear()
+            self._end_clients()
             self._send(protocol.Heard())
             self._send(protocol.Lease(self._lease, self._outlives))
             why, self._lost_because = self._lost_because, ""

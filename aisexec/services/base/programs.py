@@ -78,6 +78,11 @@ class Command(NamedTuple):
     """For `run`: when the guard stops everything itself, run `ending` only after all else has stopped."""
     start_timeout: float = 0.0
     """For `start`: the seconds within which the program must have been executed; 0 means no limit."""
+    last_line: str = ""
+    """For `run`: the text with which the program's answer to `input` ends, if it could answer again.
+
+    The program may then keep running for the next equal command, which replaces an unanswered one.
+    """
 
 
 class Mount(NamedTuple):

@@ -30,7 +30,7 @@ class PositionQueries:
         self._find_other, kernel.find_program = kernel.find_program, self._find_program
 
     def _find_program(self, process: Process) -> Program | None:
-        is_query = "show slave status" in process.argv[-1] or "info replication" in process.input
+        is_query = "show slave status" in process.input or "info replication" in process.input
         return self._answer if is_query else self._find_other(process)
 
     def _answer(self, process: Process) -> None:

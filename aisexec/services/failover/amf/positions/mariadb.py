@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 
 from aisexec.services.base.programs import Command
 from aisexec.services.failover.amf.positions.types import (
+    END,
     POSITION_MAX,
     Database,
     Order,
@@ -32,7 +33,7 @@ QUERY: Final = (
     " from information_schema.global_status"
     " where variable_name in ('uptime', 'rpl_semi_sync_master_status', 'rpl_semi_sync_master_no_tx');"
     " show slave status;"
-    " select 'position', @@gtid_binlog_state, @@gtid_slave_pos, 'end'"
+    f" select 'position', @@gtid_binlog_state, @@gtid_slave_pos, '{END}';\n"
 )
 """The position comes last, so it has every write that preceded `read_only`, the counter or a link's end.
 
@@ -145,9 +146,10 @@ def command(variables: Mapping[str, str]) -> Command:
         "--skip-reconnect",
         "--batch",
         "--skip-column-names",
-        "--execute=" + QUERY,
+        "--unbuffered",
     )
-    return Command(argv, {"MYSQL_PWD": variables.get("OCF_RESKEY_replication_passwd", "")}, keeps=False)
+    env = {"MYSQL_PWD": variables.get("OCF_RESKEY_replication_passwd", "")}
+    return Command(argv, env, keeps=False, input=QUERY, last_line=END)
 
 
 def parse(output: str) -> ServerState:

@@ -12,9 +12,9 @@ from collections.abc import Mapping
 from typing import Final
 
 from aisexec.services.base.programs import Command
-from aisexec.services.failover.amf.positions.types import Database, Order, ServerState, detail, order_of
+from aisexec.services.failover.amf.positions.types import END, Database, Order, ServerState, detail, order_of
 
-QUERY: Final = "info server\ninfo replication\n"
+QUERY: Final = f"info server\ninfo replication\necho {END}\n"
 """The client's input. Only Redis 7 and later take both sections in one command."""
 
 SCRIPT: Final = r"""
@@ -66,7 +66,7 @@ def command(variables: Mapping[str, str]) -> Command:
     directory = variables.get("OCF_RESKEY_rundir", "/var/run/redis")
     socket = variables.get("OCF_RESKEY_socket_name", "redis.sock")
     argv = "/bin/sh", "-c", SCRIPT, "redis-position", config, client, f"{directory}/{socket}"
-    return Command(argv, {}, keeps=False, input=QUERY)
+    return Command(argv, {}, keeps=False, input=QUERY, last_line=END)
 
 
 def parse(output: str) -> ServerState:

@@ -15,6 +15,9 @@ POSITION_MAX: Final = 1000
 DETAIL_MAX: Final = 200
 """The most characters in each other text of a `ServerState`."""
 
+END: Final = "end-of-answer"
+"""The last word of a query's output, so that one client can answer many queries."""
+
 
 class Order(Enum):
     """How one position relates to another."""

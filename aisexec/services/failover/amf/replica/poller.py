@@ -6,20 +6,18 @@ for an agent's action nor delays one. Its failure only makes the position unknow
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Component
 from aisexec.services.base.deadlines import Deadlines
 from aisexec.services.base.programs import NODE_CHECK_PREFIX, Ran, describe_failure
-from aisexec.services.failover.amf.drivers.dispatcher import Task
+from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.drivers.secrets import secrets_of
 from aisexec.services.failover.amf.positions import Database, ServerState, database_of
 from aisexec.services.failover.amf.positions.types import detail
 from aisexec_guard.protocol import NOT_SHOWN
-
-if TYPE_CHECKING:
-    from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 
 QUERY_PREFIX: Final = f"{NODE_CHECK_PREFIX}position of "
 """The guard runs a query under this prefix and the replica's name, and so holds nothing for it."""
@@ -53,12 +51,24 @@ class Answer(NamedTuple):
 
 
 class Poller:
-    """Keeps the latest answer of a unit's replica. Calls `Neighbours.on_position` with each new one."""
+    """Keeps the latest answer of a unit's replica. Calls `on_answer` after each new one.
 
-    def __init__(self, unit: LocalUnit) -> None:
-        self._unit = unit
-        self._context = unit.env.host.context
-        self._dispatcher = unit.env.host.dispatcher
+    `replica` returns the unit's promotable component, and `has_started` whether that runs after its start.
+    """
+
+    def __init__(
+        self,
+        host: Host,
+        replica: Callable[[], Component | None],
+        has_started: Callable[[Component], bool],
+        on_answer: Callable[[], None],
+    ) -> None:
+        self._replica = replica
+        self._has_started = has_started
+        self._on_answer = on_answer
+        self._context = host.context
+        self._dispatcher = host.dispatcher
+        self._programs = host.programs
         self._next_query = Deadlines[None](self._context, lambda _: self._begin())
         self.answer = Answer()
         self._polled: Component | None = None
@@ -72,14 +82,11 @@ class Poller:
         self._is_wanted_again = False
         self._interval = FIRST_INTERVAL
         self._kill_time = ANSWER_TIME
-        self._awaiting_next: list[int] = []
-        """The requests of the tasks that need a query which has not begun yet."""
-        self._awaiting_running: list[int] = []
 
     @property
     def database(self) -> Database | None:
         """The replica's database, or None if the unit has no replica with positions."""
-        replica = self._unit.replica
+        replica = self._replica()
         return None if replica is None else database_of(replica)
 
     @property
@@ -89,9 +96,8 @@ class Poller:
 
     def update(self) -> None:
         """Begin or end the polling, as the replica has started or stopped."""
-        unit = self._unit
-        replica = unit.replica
-        if replica is None or replica.name not in unit.running or unit.is_starting(replica):
+        replica = self._replica()
+        if replica is None or not self._has_started(replica):
             self.reset()
         elif database_of(replica) is not None:
             was_polling, self._polled = self._polled is not None, replica
@@ -105,8 +111,6 @@ class Poller:
             self._polled = None
             self._next_query.cancel(None)
             self._end_request()
-            self._awaiting_running += self._awaiting_next
-            self._awaiting_next = []
             self._publish(Answer())
 
     def refresh(self) -> None:
@@ -119,15 +123,6 @@ class Poller:
             self._is_wanted_again = True
             if self._is_hung and not self._hang_timer:
                 self._hang_timer = self._dispatcher.call_later(self._on_hung, HUNG_REPLY_DELAY)
-
-    def fresh(self) -> Task:
-        """Return the `Answer` of a query that begins no earlier than now. This is for the unit's task."""
-        self.update()
-        if self._polled is not None:
-            self._awaiting_next.append(self._unit.env.waiter.expect())
-            self.refresh()
-            yield
-        return self.answer
 
     def on_action_ended(self) -> None:
         """Query at once and then a few times in short intervals, because the agent has changed the server."""
@@ -145,12 +140,10 @@ class Poller:
         self._began_at = self._context.now
         self._is_repetition = is_repetition
         self._is_wanted_again = False
-        self._awaiting_running += self._awaiting_next
-        self._awaiting_next = []
         self._request = self._dispatcher.register(self._on_result)
         self._hang_timer = self._dispatcher.call_later(self._on_hung, ANSWER_TIME)
         command = database.command(dict(replica.env))._replace(leased=False)
-        self._unit.env.host.programs.run(self._request, QUERY_PREFIX + replica.name, command, self._kill_time)
+        self._programs.run(self._request, QUERY_PREFIX + replica.name, command, self._kill_time)
 
     def _end_request(self) -> None:
         self._dispatcher.cancel(self._request)
@@ -164,9 +157,7 @@ class Poller:
         self._fail_all()
 
     def _fail_all(self) -> None:
-        """Answer those who wait for the next query too, which would only hang as well."""
-        self._awaiting_running += self._awaiting_next
-        self._awaiting_next = []
+        """Also answer the requests for a newer query, which would only hang as well."""
         self._publish(Answer(None, self._context.now, f"the server has not answered in {ANSWER_TIME:g} s"))
 
     def _on_result(self, result: Ran) -> None:
@@ -207,9 +198,4 @@ class Poller:
 
     def _publish(self, answer: Answer) -> None:
         self.answer = answer
-        for number in self._awaiting_running:
-            self._dispatcher.set_timeout(number, 0.0)
-        self._awaiting_running = []
-        if not self._unit.records.is_removed:  # the table does not have such a unit
-            for notify in self._unit.neighbours.on_position:
-                notify(self._unit)
+        self._on_answer()

@@ -36,6 +36,7 @@ MAY_IMPORT = {
 
 HELD_BY_UNITS = {
     "role", "own_attribute", "own_view", "own_last_position", "owed_notifications", "driver", "switchover",
+    "poller",
 }  # fmt: skip
 """The lower half of replica/, which a `LocalUnit` holds. The upper half works on a `LocalUnit`."""
 
