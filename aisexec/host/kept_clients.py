@@ -12,8 +12,7 @@ from contextlib import suppress
 from typing import Final
 
 from aisexec.host.watchers import READ, Loop, Watcher
-from aisexec.services.base.programs import Command, Ran
-from aisexec_guard.check_protocol import LIFETIME, RESIDENT
+from aisexec.services.base.programs import LIFETIME, RESIDENT, Command, Ran
 
 WITH_PIPES: Final = ("/bin/sh", "-c", 'exec <"$0.in" >"$0.out" && echo && exec "$@"')
 """A prefix for the pipes' name and the command. The empty line says that both pipes are open."""

@@ -12,6 +12,8 @@ import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple, Protocol
 
+from aisexec_guard.check_protocol import LIFETIME as LIFETIME
+from aisexec_guard.check_protocol import RESIDENT as RESIDENT
 from aisexec_guard.protocol import DECLARED_TIMEOUT as DECLARED_TIMEOUT
 from aisexec_guard.protocol import HANDOVER_TIMEOUT as HANDOVER_TIMEOUT
 from aisexec_guard.protocol import HUNG_BEFORE_EXEC as HUNG_BEFORE_EXEC
