@@ -23,7 +23,7 @@ class KnownAgent(NamedTuple):
     applies_in_post_demote: bool = False
     """True if a replica may have unapplied writes until its post-demote action has ended."""
     elects_by_gtid: bool = False
-    """True if the agent scores only the replica with the highest GTID, and only while none has a score."""
+    """True if the agent has an election by GTID, which the cluster replaces with its own."""
     refusal: str = ""
     """The exit reason of a promote action that refuses a switchover, because writes may be missing."""
     usual_scores: tuple[str, ...] = ()

@@ -26,9 +26,12 @@ POSITION_SHOWN_MAX: Final = 60
 def awaits_election(service: ServiceFacts) -> Verdict | None:
     """Return a verdict if the comparison of the replicas keeps a service without a primary."""
     table = service.table
-    if not table.chooses_primary(service.group) or any(map(table.may_be_active, service.group.units)):
+    group = service.group
+    if not table.chooses_primary(group) or group.number in table.maintained:
         return None
-    election = elect(table, service.group)
+    if any(map(table.may_be_active, group.units)):
+        return None
+    election = elect(table, group)
     if election.cause in (None, Cause.NO_CURRENT):
         return None
     since = service.view.down_since.get(service.instance.name)
@@ -37,7 +40,7 @@ def awaits_election(service: ServiceFacts) -> Verdict | None:
         names = list_units(election.units)
         reason = f"It is not running: the choice of a primary waits for the {what} of the replica on {names}."
         return Verdict(Health.FAILED, reason, service.why, since=since, in_transition=True)
-    last = table.replica_record(service.group).primary
+    last = table.replica_record(group).primary
     awaited = [unit for unit in service.units if unit.nodeid == last]
     if election.cause not in (Cause.RESTARTED, Cause.BEHIND, Cause.STALE_AHEAD):
         awaited = list(election.units)

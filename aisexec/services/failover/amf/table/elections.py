@@ -96,8 +96,8 @@ class _Electorate:
         if not self._current:
             return _wait(Cause.NO_CURRENT, ())
         if self._record.forced:
-            usable = [unit.number for unit in self._current if self._is_usable(unit)]
-            return Election(dict.fromkeys(usable, 0)) if usable else _wait(Cause.STARTING, self._current)
+            forced = {unit.number: 0 for unit in self._current if self._is_usable(unit)}
+            return Election(forced) if forced else _wait(Cause.STARTING, self._current)
         if wait := self._awaited() or self._missing():
             return wait
         best = [unit for unit in self._compared if self._has_received_all(unit)]
