@@ -119,14 +119,13 @@ class Switchover:
 
     @property
     def saved(self) -> list[Any]:
-        """The state of an open switchover, in JSON's types."""
+        """The state of an open switchover, in JSON's types. 1.13.0 reads and writes exactly these."""
         replaced = self._replaced and [*self._replaced[:2], sorted(self._replaced.current)]
-        flags = self.is_source, self.has_failed, self.is_refused
-        return [*flags, self.old_primary, int(self.attempt), replaced]
+        return [self.is_source, self.has_failed, int(self.attempt), replaced]
 
     def resume(self, saved: list[Any]) -> None:
         """Continue the switchover of the previous daemon."""
         self.is_open = True
-        self.is_source, self.has_failed, self.is_refused, self.old_primary, attempt, replaced = saved
+        self.is_source, self.has_failed, attempt, replaced = saved
         self.attempt = Attempt(attempt)
         self._replaced = replaced and Replaced(replaced[0], replaced[1], frozenset(replaced[2]))
