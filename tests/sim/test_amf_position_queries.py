@@ -94,6 +94,18 @@ def test_single_failure_is_not_reported():
         assert all(answer.state for answer in answers)
 
 
+def test_account_that_requires_tls_is_refused_only_once():
+    with databases() as cluster:
+        answers = record_answers(unit_on(cluster, "node2"))
+        before = cluster["node2"].queries
+        cluster["node1"].requires_tls = cluster["node2"].requires_tls = True
+        cluster.run(10)
+        assert all(answer.state for answer in answers)
+        assert cluster["node2"].queries - before == len(answers) + 1
+        cluster.play("power-off node1")
+        assert cluster.wait_for_primary() == "node2"
+
+
 def test_problem_shows_no_password():
     with databases(parameters="replication_passwd=hidden-word") as cluster:
         cluster["node2"].query_error = "hidden-word is wrong"

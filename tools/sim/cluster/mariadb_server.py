@@ -55,6 +55,8 @@ class MariaDb(Database):
         """True if worker threads apply the rows. The SQL thread has then always read all of the relay log."""
         self.has_hook = True
         """False if the recipe's hook does not set `flush_setting` after a promotion."""
+        self.requires_tls = False
+        """True if the agent's account has `REQUIRE SSL`."""
         self.conflict = ""
         """The error with which the SQL thread stops at each row."""
 

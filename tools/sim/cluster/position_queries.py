@@ -30,7 +30,8 @@ class PositionQueries:
         self._find_other, kernel.find_program = kernel.find_program, self._find_program
 
     def _find_program(self, process: Process) -> Program | None:
-        is_query = "show slave status" in process.input or "info replication" in process.input
+        request = process.input + process.argv[-1]
+        is_query = "show slave status" in request or "info replication" in request
         return self._answer if is_query else self._find_other(process)
 
     def _answer(self, process: Process) -> None:
@@ -40,6 +41,10 @@ class PositionQueries:
             process.exit(1, "Could not connect: No such file or directory")
             return
         server.queries += 1
+        prompt = "Enter password: " * ("--password" in process.argv)
+        if isinstance(server, MariaDb) and server.requires_tls and "--skip-ssl" in process.argv:
+            process.finish(server.query_time, 1, "ERROR 1045 (28000): Access denied for user\n")
+            return
         if server.query_error:
             # redis-cli exits with 0 after an error.
             status, prefix = (0, "ERR") if isinstance(server, Redis) else (1, "ERROR 1040 (08004):")
@@ -48,7 +53,7 @@ class PositionQueries:
         server.catch_up()
         if not server.query_time:
             server.witness.on_queried()
-        process.finish(server.query_time, 0, output_of(server))
+        process.finish(server.query_time, 0, prompt + output_of(server))
 
 
 def output_of(server: Database) -> str:

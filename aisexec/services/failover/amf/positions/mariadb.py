@@ -53,9 +53,13 @@ GTID_IO_POS: Final = 43
 DURABLE_FLUSH: Final = "3"
 """The `innodb_flush_log_at_trx_commit` with which a commit is on the disk before its acknowledgement."""
 
+PASSWORD_PROMPT: Final = "Enter password: "
+
 CACHED_POSITIONS_MAX: Final = 256
 
 _GTID: Final = re.compile(r"([0-9]{1,10})-([0-9]{1,10})-([0-9]{1,20})")
+_LOGIN_ERROR: Final = re.compile(r"\bERROR (?:1045|1698|2026|2059|3159)\b")
+"""Access is denied (twice), TLS has failed, a plugin cannot be loaded, or the transport is insecure."""
 _QUOTED_DATA: Final = re.compile(r"\.? (?:Default database|Query): .*|(?<=Duplicate entry) '.*?'(?= for key)")
 """The parts of an error that quote a statement or a row, and so may have a password."""
 
@@ -135,26 +139,50 @@ def _text(gtids: Iterable[_Gtid]) -> str:
 
 def command(variables: Mapping[str, str]) -> Command:
     """Return the query, with the client, socket and account that the agent uses for replication."""
-    client = variables.get("OCF_RESKEY_client_binary", "").split() or ["mysql"]
+    client, *options = _client(variables)
     argv = (
-        client[0],
+        client,
         "--no-defaults",  # an option file could replace the password, or change the output
-        *(word for word in client[1:] if "defaults" not in word.partition("=")[0]),
-        "--socket=" + variables.get("OCF_RESKEY_socket", "/var/run/mysqld/mysqld.sock"),
-        "--user=" + variables.get("OCF_RESKEY_replication_user", "root"),
+        *(word for word in options if "defaults" not in word.partition("=")[0]),
         "--skip-ssl",  # MariaDB 11 would use TLS on the Unix socket, which costs more than the query
-        "--skip-reconnect",
-        "--batch",
-        "--skip-column-names",
+        *_arguments(variables),
         "--unbuffered",
     )
     env = {"MYSQL_PWD": variables.get("OCF_RESKEY_replication_passwd", "")}
     return Command(argv, env, keeps=False, input=QUERY, last_line=END)
 
 
+def agents_command(variables: Mapping[str, str]) -> Command:
+    """Return the query with the agent's option files and TLS, which an account with `REQUIRE SSL` needs.
+
+    The client prompts for the password, because an option file outranks the environment. So it answers once.
+    """
+    argv = *_client(variables), "--password", *_arguments(variables), "--execute=" + QUERY
+    return Command(argv, {}, keeps=False, input=variables.get("OCF_RESKEY_replication_passwd", "") + "\n")
+
+
+def _client(variables: Mapping[str, str]) -> list[str]:
+    return variables.get("OCF_RESKEY_client_binary", "").split() or ["mysql"]
+
+
+def _arguments(variables: Mapping[str, str]) -> tuple[str, ...]:
+    return (
+        "--socket=" + variables.get("OCF_RESKEY_socket", "/var/run/mysqld/mysqld.sock"),
+        "--user=" + variables.get("OCF_RESKEY_replication_user", "root"),
+        "--skip-reconnect",
+        "--batch",
+        "--skip-column-names",
+    )
+
+
+def is_login_refused(output: str) -> bool:
+    """Return True if the client has failed at the authentication or at TLS."""
+    return _LOGIN_ERROR.search(output) is not None
+
+
 def parse(output: str) -> ServerState:
     """Read the output of the query. Raises ValueError."""
-    rows = [line.split("\t") for line in output.split("\n")]
+    rows = [line.split("\t") for line in output.replace(PASSWORD_PROMPT, "", 1).split("\n")]
     named = {row[0]: row[1:] for row in rows}
     try:
         read_only, semi_sync, flush = named["settings"]
@@ -201,4 +229,6 @@ def _error(status: list[str], column: int) -> str:
     return "" if number in ("", "0") else detail(f"error {number}: {_QUOTED_DATA.sub('', text)}")
 
 
-DATABASE: Final = Database("mariadb", compare, distance, "transactions", command, parse)
+DATABASE: Final = Database(
+    "mariadb", compare, distance, "transactions", command, parse, agents_command, is_login_refused
+)

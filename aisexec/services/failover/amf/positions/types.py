@@ -78,6 +78,10 @@ class Database(NamedTuple):
     """Returns the query for an agent with these variables."""
     parse: Callable[[str], ServerState]
     """Reads the output of the query. Raises ValueError, with a text for the operator."""
+    other_login: Callable[[Mapping[str, str]], Command] | None = None
+    """Returns a costlier form of the query, for an account that the first form cannot use."""
+    is_login_refused: Callable[[str], bool] = lambda output: False
+    """Returns True if the output of a failed query calls for the other form."""
 
 
 def order_of(*, has_all: bool | None, other_has_all: bool | None) -> Order:

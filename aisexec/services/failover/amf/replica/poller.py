@@ -79,6 +79,7 @@ class Poller:
         self._began_at = -inf
         self._is_hung = False
         self._is_repetition = False
+        self._uses_other_login = False
         self._is_wanted_again = False
         self._interval = FIRST_INTERVAL
         self._kill_time = ANSWER_TIME
@@ -142,7 +143,8 @@ class Poller:
         self._is_wanted_again = False
         self._request = self._dispatcher.register(self._on_result)
         self._hang_timer = self._dispatcher.call_later(self._on_hung, ANSWER_TIME)
-        command = database.command(dict(replica.env))._replace(leased=False)
+        build = database.other_login if self._uses_other_login and database.other_login else database.command
+        command = build(dict(replica.env))._replace(leased=False)
         self._programs.run(self._request, QUERY_PREFIX + replica.name, command, self._kill_time)
 
     def _end_request(self) -> None:
@@ -186,6 +188,7 @@ class Poller:
         database = database_of(replica)
         assert database is not None
         if result.status:
+            self._uses_other_login ^= database.is_login_refused(result.output)
             problem = f"the query {describe_failure(result)}"
         else:
             try:

@@ -178,10 +178,13 @@ def test_mariadb_output_that_is_cut_is_refused(version):
 def test_mariadb_query_has_the_agents_access_and_no_password_in_its_arguments():
     names = "client_binary", "socket", "replication_user", "replication_passwd"
     values = "/opt/maria --defaults-file=/a -C", "/run/b.sock", "copier", "hidden-word"
-    command = MARIADB.command({f"OCF_RESKEY_{n}": value for n, value in zip(names, values, strict=True)})
-    assert command.argv[:5] == ("/opt/maria", "--no-defaults", "-C", "--socket=/run/b.sock", "--user=copier")
-    assert "hidden-word" not in " ".join(command.argv)
-    assert command.env == {"MYSQL_PWD": "hidden-word"}
+    variables = {f"OCF_RESKEY_{name}": value for name, value in zip(names, values, strict=True)}
+    command, other = MARIADB.command(variables), MARIADB.other_login(variables)
+    account = "--socket=/run/b.sock", "--user=copier"
+    assert command.argv[:6] == ("/opt/maria", "--no-defaults", "-C", "--skip-ssl", *account)
+    assert other.argv[:6] == ("/opt/maria", "--defaults-file=/a", "-C", "--password", *account)
+    assert "hidden-word" not in " ".join(command.argv + other.argv)
+    assert (command.env, other.input) == ({"MYSQL_PWD": "hidden-word"}, "hidden-word\n")
 
 
 # Redis.
