@@ -242,6 +242,7 @@ def test_unknown_position_counts_as_absent():
         cluster["node3"].query_error = "Too many connections"
         cluster.play("power-off node1")
         expect_wait(cluster, "node3: the query of its position fails")
+        assert "Too many connections" in cluster.health().reason
         assert (Act.REMOVE_CAUSE, "node3") in ways_out(cluster)
         cluster["node3"].query_error = ""
         assert cluster.wait_for_primary() == "node2"

@@ -13,7 +13,7 @@ from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.positions import Order
 from aisexec.services.failover.amf.table.elections import Cause, Election, compare, elect, runs
 from aisexec.services.failover.amf.table.failures import start_failure
-from aisexec.services.failover.amf.table.positions import reported
+from aisexec.services.failover.amf.table.positions import report_of, reported
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.status.advice import NO_ADVICE, Advice, Condition, Fact
@@ -85,7 +85,9 @@ def _fact(table: Table, unit: Unit) -> str:
         cut = "..." * (len(position) > POSITION_SHOWN_MAX)
         return f"at {position[:POSITION_SHOWN_MAX]}{cut}" if position else "it has no transaction"
     if runs(table, unit):
-        return "the query of its position fails"
+        report = report_of(table, unit)
+        cause = f": {report.problem}" if report is not None and report.problem else ""
+        return f"the query of its position fails{cause}"
     return next(table.obstacles(unit), "") or start_failure(table, unit.number) or "its replica does not run"
 
 
