@@ -2,7 +2,7 @@
 
 import pytest
 
-from aisexec.services.failover.amf.replica.receipt import GAIN_WAIT_MAX
+from aisexec.services.failover.amf.replica.receipt import GAIN_WAIT_MAX, RETRY_TIME
 from aisexec.services.failover.amf.table.last_position import RECEIPT_WAIT_MAX, last_position
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.database import Link
@@ -295,8 +295,66 @@ def test_daemon_that_is_killed_during_the_wait_loses_no_row(agent):
 def test_primary_whose_query_fails_is_succeeded_as_after_a_loss(agent):
     with databases(2, agent) as cluster:
         cluster["node1"].query_error = "Too many connections"
-        assert begin_shutdown(cluster) < 4
+        assert begin_shutdown(cluster) < RETRY_TIME + 4
         assert cluster.wait_for_primary(10) == "node2"
+
+
+@pytest.mark.parametrize("agent", AGENTS)
+def test_shutdown_outlasts_a_few_failed_queries(agent):
+    with databases(2, agent) as cluster:
+        fall_behind(cluster, rows=100, rate=10)
+        cluster["node1"].query_error = "Too many connections"
+        cluster.later(3, lambda: setattr(cluster["node1"], "query_error", ""))
+        begin_shutdown(cluster)
+        assert cluster.wait_for_primary(10) == "node2"
+        assert not cluster.lost_rows()
+
+
+def begin_demotion(cluster, command):
+    cluster.play(f"aisctl {command} --no-wait", "until node1 pre-demote")
+
+
+@pytest.mark.parametrize("agent", AGENTS)
+@pytest.mark.parametrize("command", ["service move db node2", "node standby node1"])
+@pytest.mark.parametrize("fault", ["query", "kill-daemon", "restart-daemon"])
+def test_move_without_a_last_position_leaves_no_row_on_the_old_primary(fault, command, agent):
+    with databases(2, agent) as cluster:
+        begin_demotion(cluster, command)
+        cluster["node2"].link = Link.SILENT
+        fall_behind(cluster, rows=10, rate=0)
+        if fault == "query":
+            cluster["node1"].query_error = "Too many connections"
+        else:
+            cluster.play("until node1 demote", f"{fault} node1 1")
+        cluster.run(40)
+        assert cluster.primary == "node1"
+        assert not cluster.lost_rows()
+
+
+@pytest.mark.parametrize("agent", AGENTS)
+def test_move_to_a_level_replica_outlasts_the_old_primarys_daemon(agent):
+    with databases(2, agent) as cluster:
+        begin_demotion(cluster, "node standby node1")
+        cluster.play("until node1 demote", "kill-daemon node1 1", "run 20")
+        assert cluster.primary == "node2"
+
+
+@pytest.mark.parametrize("agent", AGENTS)
+def test_last_position_outlasts_a_rename(agent):
+    with databases(3, agent) as cluster:
+        for name in "node2", "node3":
+            cluster[name].query_error = "Too many connections"
+            cluster[name].link = Link.SILENT
+        cluster.run(3)
+        fall_behind(cluster, rows=10, rate=0)
+        begin_shutdown(cluster)
+        group = cluster.table().cluster.groups[0]
+        before = last_position(cluster.table(), group)
+        cluster.world.services["shop"] = cluster.world.services.pop("db")
+        cluster.play("aisctl config apply amf.conf", "run 20")
+        group = cluster.table().cluster.groups[0]
+        assert group.label == "shop"
+        assert last_position(cluster.table(), group) == before is not None
 
 
 @pytest.mark.parametrize("agent", AGENTS)

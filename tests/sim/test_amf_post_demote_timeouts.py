@@ -2,7 +2,6 @@
 
 import pytest
 
-from aisexec.services.failover.amf.replica.owed import POST_DEMOTE_ATTEMPTS_MAX
 from tests.conftest import variant
 from tests.golden.failover.script import perform
 from tests.golden.failover.transcript import Phase
@@ -51,7 +50,8 @@ def test_status_names_the_wait_and_its_command_ends_it(world):
     lose_primary(world)
     world.entries.clear()
     status = " ".join(world.terminal.run(world.node("node2"), "aisctl", "status").output.split())
-    assert f"post-demote has timed out (attempt 2 of {POST_DEMOTE_ATTEMPTS_MAX} is running)" in status
+    assert "post-demote has timed out (attempt 2 is running)" in status
+    assert "run STOP SLAVE there" in status
     command = "aisctl service promote db node2 --accept-data-loss"
     assert command in status
     play(world, command, f"run {TIMEOUT}")
@@ -60,10 +60,11 @@ def test_status_names_the_wait_and_its_command_ends_it(world):
 
 
 @pytest.mark.tier("ci")
-def test_repetitions_are_limited(world):
+def test_no_number_of_timeouts_gives_up_the_relay_log(world):
     lose_primary(world)
-    play(world, "until node2 promote")
-    assert calls(world).count("post-demote") == POST_DEMOTE_ATTEMPTS_MAX
+    play(world, f"run {15 * TIMEOUT}")
+    assert calls(world).count("post-demote") > 15
+    assert "promote" not in calls(world)
 
 
 @pytest.mark.tier("ci")

@@ -77,6 +77,14 @@ def test_refusal_outlasts_the_daemon(event):
 
 
 @pytest.mark.tier("ci")
+@pytest.mark.parametrize("event", [f"kill-daemon {NEW}", f"restart-daemon {NEW}"])
+def test_refusal_that_no_daemon_has_seen_holds(event):
+    with paf() as db:
+        db.do(event, f"score {OLD} -1", "run 90")
+        assert (db.promotions, db.current) == ([], {OLD})
+
+
+@pytest.mark.tier("ci")
 def test_refusal_outlasts_a_reboot():
     with paf() as db:
         db.do(f"score {OLD} -1", "run 20", f"power-off {NEW}", "run 20", f"power-on {NEW}", "run 60")

@@ -37,7 +37,8 @@ _SENTENCES: Final[Mapping[WaitReason, str]] = {
     WaitReason.DEMOTION: "The replica on {here} keeps running until the primary is demoted.",
     WaitReason.POST_DEMOTE: (
         "Its promotion on {here} waits for the relay log, because the agent's post-demote has timed out"
-        " ({detail}). End what holds up the replica, such as a backup. To give up the rest of that log, run"
+        " ({detail}). End what holds up the replica, such as a backup. Once SHOW SLAVE STATUS shows that it"
+        " has applied all that it has read, run STOP SLAVE there. To give up the rest of that log, run"
         " `aisctl service promote {service} {here} --accept-data-loss`."
     ),
 }

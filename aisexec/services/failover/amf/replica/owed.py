@@ -32,13 +32,6 @@ from aisexec.services.failover.amf.table.state import has_single_active
 PRIMARY_END_TIME: Final = 10.0
 """Seconds for a crashed primary's monitor, demotion and stop."""
 
-POST_DEMOTE_ATTEMPTS_MAX: Final = 10
-"""How often a post-demote may time out before the replica is promoted without it.
-
-The `mysql` agent needs this limit. Its repetition waits for the I/O thread that its first attempt has
-stopped, so it may never end, although the server has applied the relay log meanwhile.
-"""
-
 
 class FormerPrimaries:
     """Runs the owed notify actions of a unit's replica. Calls `on_change` when one has ended."""
@@ -94,7 +87,7 @@ class FormerPrimaries:
         """The wait of a promotion while post-demote is repeated."""
         if not self._timeouts:
             return None
-        detail = f"attempt {self._timeouts + 1} of {POST_DEMOTE_ATTEMPTS_MAX} is running"
+        detail = f"attempt {self._timeouts + 1} is running"
         return Wait(WaitReason.POST_DEMOTE, self._unit.config.nodeid, self._unit.group.label, detail)
 
     def notify(self) -> None:
@@ -247,4 +240,4 @@ class FormerPrimaries:
         replica = self._unit.replica
         if replica is None or not replica.known_agent.applies_in_post_demote:
             return False
-        return not self._is_forced and self._timeouts + 1 < POST_DEMOTE_ATTEMPTS_MAX
+        return not self._is_forced

@@ -11,7 +11,7 @@ class OwnLastPosition(OwnAttribute):
     """replica/receipt.py sets the attribute, and the node's next promotion deletes it."""
 
     def __init__(self, env: UnitEnvironment) -> None:
-        super().__init__(env, last_position_key)
+        super().__init__(env, lambda group, nodeid: last_position_key(env.host.table, group, nodeid))
 
     def publish(self, position: str) -> None:
         """Record the position of the record's primary, which accepts no more writes."""

@@ -24,7 +24,10 @@ POLL_INTERVAL_MAX: Final = 0.25
 """The bounds of the back-off, in seconds, between two looks at the answers. The service is down meanwhile."""
 
 ANSWER_WAIT_MAX: Final = 2 * ANSWER_TIME
-"""The seconds for a running query and the last one. Without an answer, the demotion counts as a loss."""
+"""The seconds for a running query and the last one. Without an answer, there is no last position."""
+
+RETRY_TIME: Final = 4.0
+"""The seconds in which that wait outlasts failed queries. The poller repeats them often after an action."""
 
 GAIN_WAIT_MAX: Final = 5.0
 """The seconds after which a replica that has received nothing more is given up."""
@@ -94,6 +97,7 @@ class Receipt:
         poller.refresh()
         # Unlike `Poller.fresh`, this wait ends when the node has to stop everything.
         yield from self._wait(lambda: poller.answer.began_at < asked_at, asked_at + ANSWER_WAIT_MAX)
+        yield from self._wait(lambda: poller.state is None, asked_at + RETRY_TIME)
         state = poller.state if poller.answer.began_at >= asked_at else None
         if state is not None and not state.is_writable:
             return state.applied

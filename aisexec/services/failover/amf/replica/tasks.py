@@ -78,6 +78,8 @@ class ReplicaTasks:
             if switchover.is_source:
                 switchover.advance(Attempt.NONE)
                 return ""
+            # The action's output is lost, and an agent that may have refused would accept the next attempt.
+            switchover.is_refused = bool(replica.known_agent.refusal)
             switchover.advance(Attempt.FAILED)
         return f"{short_name(replica.name)} failed to be promoted"
 

@@ -16,7 +16,7 @@ from aisexec.services.failover.amf.positions import MARIADB, Order
 from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX, AttributeKey, parse_score
 from aisexec.services.failover.amf.table.failures import is_exhausted, start_failure
 from aisexec.services.failover.amf.table.fitness import Choice
-from aisexec.services.failover.amf.table.last_position import last_position
+from aisexec.services.failover.amf.table.last_position import last_position, unpublished_source
 from aisexec.services.failover.amf.table.last_primary import is_joining
 from aisexec.services.failover.amf.table.positions import final, has_reported_final, reported
 from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, STOP_ANNOUNCED
@@ -98,7 +98,12 @@ class _Electorate:
         if self._record.forced:
             forced = {unit.number: 0 for unit in self._current if self._is_usable(unit)}
             return Election(forced) if forced else _wait(Cause.STARTING, self._current)
-        if wait := self._awaited() or self._missing():
+        if wait := self._awaited():
+            return wait
+        source = unpublished_source(self._table, self._group)
+        if source in self._current and source not in self._compared and self._is_usable(source):
+            return Election({source.number: 0})  # only it is known to have all that it has acknowledged
+        if wait := self._missing():
             return wait
         best = [unit for unit in self._compared if self._has_received_all(unit)]
         if not best:

@@ -14,8 +14,9 @@ from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.fitness import Choice
 from aisexec.services.failover.amf.table.positions import final, has_reported_final, reported, uses_positions
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, QUIESCED, STANDBY
-from aisexec.services.failover.amf.table.replica_record import EPOCH, DataState, ReplicaRecord
+from aisexec.services.failover.amf.table.replica_record import EPOCH, RECORD_PREFIX, DataState, ReplicaRecord
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.failover.amf.table.switchovers import is_source
 
 LAST_POSITION_PREFIX: Final = "aisexec-ended-"
 
@@ -23,9 +24,10 @@ RECEIPT_WAIT_MAX: Final = 30.0
 """The most seconds that a demoted primary waits until its replicas have received its last position."""
 
 
-def last_position_key(group: Group, nodeid: int) -> AttributeKey:
+def last_position_key(table: Table, group: Group, nodeid: int) -> AttributeKey:
     """Return the key of the attribute in which a node publishes its last position as a primary."""
-    return AttributeKey(0, f"{LAST_POSITION_PREFIX}{nodeid}-{group.label}", persistent=True)
+    record = table.record_key(group).name.removeprefix(RECORD_PREFIX)  # this name outlasts a rename
+    return AttributeKey(0, f"{LAST_POSITION_PREFIX}{nodeid}-{record}", persistent=True)
 
 
 def last_position_text(record: ReplicaRecord, position: str) -> str:
@@ -38,9 +40,20 @@ def last_position(table: Table, group: Group) -> str | None:
     if not uses_positions(table, group):
         return None
     record = table.replica_record(group)
-    text = table.attributes.value(last_position_key(group, record.primary)) or ""
+    text = table.attributes.value(last_position_key(table, group, record.primary)) or ""
     prefix = last_position_text(record, "")
     return text.removeprefix(prefix) if text.startswith(prefix) else None
+
+
+def unpublished_source(table: Table, group: Group) -> Unit | None:
+    """Return the record's primary if it was demoted cleanly and still runs, but has no last position.
+
+    Its query has failed then, or its daemon has restarted during the demotion.
+    """
+    unit = table.ties.units.get((group.number, table.replica_record(group).primary))
+    if unit is None or not is_source(table, unit):
+        return None
+    return unit if last_position(table, group) is None else None
 
 
 def receipt_time(table: Table) -> float:
@@ -74,8 +87,16 @@ def may_lack_last_position(table: Table, unit: Unit) -> bool:
 
     A restart of Redis can end the history in which offsets compare. The record alone then decides.
     """
-    last = last_position(table, table.cluster.groups[unit.group])
-    if last is None or _is_exempt(table, unit):
+    if _is_exempt(table, unit):
+        return False
+    group = table.cluster.groups[unit.group]
+    last = last_position(table, group)
+    if source := unpublished_source(table, group):
+        ended = final(table, source)
+        if ended is None:
+            return True
+        last = ended.applied
+    if last is None:
         return False
     state = reported(table, unit)
     return state is None or _compare(unit, state.received, last) in (Order.BEHIND, Order.DIVERGED)
