@@ -121,7 +121,7 @@ class Database(ABC):
         self.receive_rate = inf
         """The rows per second that the link to the primary carries."""
         self.query_time = 0.0
-        """The seconds that a query for the position takes. With infinity it hangs."""
+        """The seconds that a query for the position takes. With infinity it hangs until this changes."""
         self.query_error = ""
         """The message with which a query for the position fails."""
 
@@ -158,8 +158,8 @@ class Database(ABC):
 
     @property
     def is_slow(self) -> bool:
-        """True while the server makes progress, but takes its time."""
-        return 0 < self.query_time < inf
+        """True while the server takes its time, which can delay a failover."""
+        return self.query_time > 0
 
     def has_applied(self, rows: Sequence[Row]) -> bool:
         return not rows or self.rows[len(rows) - 1 : len(rows)] == [rows[-1]]

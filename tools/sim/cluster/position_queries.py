@@ -6,6 +6,7 @@ it began.
 
 from __future__ import annotations
 
+from math import inf
 from typing import Final
 
 from aisexec_tools.sim.cluster.database import Database, Node
@@ -14,6 +15,8 @@ from aisexec_tools.sim.cluster.redis_server import Redis
 from aisexec_tools.sim.guard.processes import Process, Program
 
 EPOCH: Final = 1_800_000_000
+
+HANG_POLL: Final = 0.5
 
 SLAVE_STATUS_COLUMNS: Final = 53
 
@@ -41,6 +44,16 @@ class PositionQueries:
             process.exit(1, "Could not connect: No such file or directory")
             return
         server.queries += 1
+        self._await_server(process, server, server.starts)
+
+    def _await_server(self, process: Process, server: Database, starts: int) -> None:
+        """Answer as soon as the server does not hang."""
+        if not server.runs or server.starts != starts:
+            process.exit(1, "Lost connection to server during query")
+            return
+        if server.query_time == inf:
+            process.after(HANG_POLL, lambda: self._await_server(process, server, starts))
+            return
         prompt = "Enter password: " * ("--password" in process.argv)
         if isinstance(server, MariaDb) and server.requires_tls and "--skip-ssl" in process.argv:
             process.finish(server.query_time, 1, "ERROR 1045 (28000): Access denied for user\n")
