@@ -310,6 +310,18 @@ def test_shutdown_outlasts_a_few_failed_queries(agent):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.parametrize("agent", AGENTS)
+def test_shutdown_without_an_answer_leaves_a_replica_stale_that_lacks_an_earlier_one(agent):
+    with databases(2, agent) as cluster:
+        fall_behind(cluster, rows=10, rate=0)
+        cluster.run(3)
+        cluster["node1"].query_error = "Too many connections"
+        cluster.run(35)
+        begin_shutdown(cluster)
+        cluster.run(10)
+        assert (cluster.primary, cluster.current()) == (None, ["node1"])
+
+
 def begin_demotion(cluster, command):
     cluster.play(f"aisctl {command} --no-wait", "until node1 pre-demote")
 

@@ -15,7 +15,7 @@ from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.replica.poller import ANSWER_TIME
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.last_position import RECEIPT_WAIT_MAX, includes
-from aisexec.services.failover.amf.table.positions import reported, uses_positions
+from aisexec.services.failover.amf.table.positions import report_of, reported, uses_positions
 from aisexec.services.failover.amf.table.records import NONE, STOP_ANNOUNCED
 from aisexec.totem.types import LOG_WARNING
 
@@ -57,12 +57,11 @@ class Receipt:
             return
         deadline = self._now + RECEIPT_WAIT_MAX - RECORD_WAIT_MAX
         position = yield from self._ask()
-        if position is None or not self._is_sound:
-            return
-        unit.agent.last_position.publish(position)
-        yield from self._wait(lambda: self._is_any_gaining(position), deadline)
+        if position is not None and self._is_sound:
+            unit.agent.last_position.publish(position)
+            yield from self._wait(lambda: self._is_any_gaining(position), deadline)
         if self._may_wait:
-            yield from self._leave_behind(position)
+            yield from self._leave_behind(self._known_to_lack(position))
 
     @property
     def _now(self) -> float:
@@ -133,10 +132,19 @@ class Receipt:
             is_gaining |= self._now < known[1] + patience
         return is_gaining
 
-    def _leave_behind(self, position: str) -> Task:
-        """Have the replicas made stale that are known to lack the position."""
+    def _known_to_lack(self, position: str | None) -> list[Unit]:
+        """Return the current replicas that lack the position, or else one that was reported long before."""
+        table = self._unit.env.host.table
+        if position is not None:
+            return [other for other in self._lacking(position) if reported(table, other)]
+        current = table.replica_record(self._unit.group).current
+        units = (table.cluster.units[number] for number in self._unit.group.units)
+        reports = ((other, report_of(table, other)) for other in units if other.nodeid in current)
+        return [other for other, report in reports if report is not None and report.is_behind]
+
+    def _leave_behind(self, behind: list[Unit]) -> Task:
+        """Have these replicas made stale."""
         unit = self._unit
-        behind = [other for other in self._lacking(position) if reported(unit.env.host.table, other)]
         if not behind:
             return
         names = ", ".join(other.node for other in behind)
