@@ -102,8 +102,9 @@ class Receipt:
             return state.applied
         if self._may_wait:
             cause = "its server still accepts writes" if state else poller.answer.problem or "no answer"
-            text = f"The demotion of {unit.group.label} waits for no replica"
-            unit.env.host.context.log(LOG_WARNING, f"{text}, because its last position is unknown: {cause}")
+            label = unit.group.label
+            text = f"The demotion of {label} waits for no replica, because its last position is unknown: "
+            unit.env.host.context.log(LOG_WARNING, f"{text}{cause}")
         return None
 
     def _lacking(self, position: str) -> list[Unit]:
@@ -148,8 +149,8 @@ class Receipt:
         if not behind:
             return
         names = ", ".join(other.node for other in behind)
-        text = f"The last writes of {unit.group.label} have not reached {names}"
-        unit.env.host.context.log(LOG_WARNING, f"{text}, whose data is out of date; check the replication")
+        text = f"The last writes of {unit.group.label} have not reached {names}, whose data is out of date"
+        unit.env.host.context.log(LOG_WARNING, f"{text}; check the replication")
         nodes = unit.agent.left_behind = frozenset(other.nodeid for other in behind)
 
         def is_any_current() -> bool:
