@@ -43,6 +43,7 @@ service db {{
 REPLICAS = f"""
 service db {{
     agent = ocf:heartbeat:mariadb {FILES} node_list="NODES" replication_user=replica replication_passwd=secret
+    on_active = mariadb -e "set global innodb_flush_log_at_trx_commit = 3"
     standby = all
     every = 2s
 }}
