@@ -193,15 +193,39 @@ def test_asynchronous_replica_is_current_within_the_limit():
         assert turns_current(cluster, 2 * POLLS)
 
 
-def test_primary_that_stops_answering_makes_no_replica_stale():
+def test_primary_that_stops_answering_makes_no_replica_stale_until_it_passes_a_check():
     """Its last position has a write that still waits for the replica, and that a crash would discard."""
-    with databases(2) as cluster:
+    with databases(2, lines=("every = 60s",)) as cluster:
         cluster["node2"].link = Link.SILENT
         cluster["node1"].write(1)
         cluster.run(2.5)
         cluster["node1"].query_time = inf
         assert not turns_stale(cluster, 30)
         assert cluster.table().positions[1].is_behind
+        assert turns_stale(cluster, 60)
+
+
+@pytest.mark.parametrize(("agent", "limit"), [("mariadb", 5), ("redis", 30)])
+@pytest.mark.parametrize("fault", [("query_error", "Too many connections"), ("query_time", inf)])
+def test_replica_that_does_not_follow_is_stale_although_the_primarys_query_fails(agent, limit, fault):
+    with databases(2, agent) as cluster:
+        cluster.start_writer()
+        setattr(cluster["node1"], *fault)
+        assert not turns_stale(cluster, 80)
+        cluster["node2"].link = Link.REFUSED
+        assert not turns_stale(cluster, limit)
+        assert turns_stale(cluster, 2 + POLLS)
+        cluster.play("power-off node1")
+        assert cluster.wait_for_primary(30) is None
+
+
+@each_database
+def test_crash_of_an_idle_primary_makes_no_replica_stale(agent):
+    with databases(2, agent, lines=("every = 60s",)) as cluster:
+        cluster["node2"].link = Link.REFUSED
+        cluster.run(5 if agent == "redis" else 70)
+        cluster.play("crash node1 db")
+        assert not turns_stale(cluster, 40)
 
 
 def test_diverged_replica_never_becomes_current():
@@ -273,5 +297,3 @@ def test_reports_under_a_writer_schedule_nothing(agent, monkeypatch):
         cluster.run(20)
         assert table.positions[0] != before
         assert not marked
-
-

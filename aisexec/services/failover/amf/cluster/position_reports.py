@@ -7,12 +7,14 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.keeping_up import KeepingUp
 from aisexec.services.failover.amf.cluster.lag_meter import Lag, LagMeter
+from aisexec.services.failover.amf.cluster.silent_primary import SilentPrimary
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.messages import PositionReport
 from aisexec.services.failover.amf.positions import REDIS, ServerState
-from aisexec.services.failover.amf.replica.poller import Answer
+from aisexec.services.failover.amf.replica.poller import QUERY_INTERVAL, Answer
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.positions import (
@@ -58,6 +60,11 @@ class _Replica:
         self.meter: LagMeter | None = None
         self.lag = Lag()
         self.keeping_up: KeepingUp | None = None
+        self.silent = SilentPrimary(unit)
+
+    @property
+    def receive_time_max(self) -> float:
+        return REDIS_RECEIVE_TIME_MAX if self.unit.position.database is REDIS else RECEIVE_TIME_MAX
 
 
 class PositionReports:
@@ -69,6 +76,8 @@ class PositionReports:
         self._context = local.host.context
         self._replicas: dict[int, _Replica] = {}
         """The local replicas whose groups use positions, by the group's number."""
+        self._on_answer = on_answer
+        self._timer: Alarm | None = None
         local.neighbours.on_position.append(lambda _: on_answer())
 
     def on_reload(self) -> None:
@@ -91,6 +100,7 @@ class PositionReports:
             nodes = set(table.nodes_of(group) - table.replica_record(group).current)
         else:
             nodes = replica.keeping_up.held_back(table, group)
+        nodes |= replica.silent.fallen_behind(replica.receive_time_max)
         return nodes - {self._status.nodeid}
 
     def update(self, groups: Iterable[Group]) -> None:
@@ -109,6 +119,7 @@ class PositionReports:
             self._note_reports(replica, group)
             self._note_primary(replica, group, config)
             self._note_answer(replica, group)
+            self._note_silence(replica, group)
             self._local.reports.send((PositionReport, config.number), self._report(replica, group, config))
 
     def _note_round(self, replica: _Replica, group: Group) -> None:
@@ -186,6 +197,16 @@ class PositionReports:
             earlier[nodeid] = next((report for time, report in reversed(recent) if time <= began_at), None)
         replica.keeping_up.on_answer(table, group, self._status.nodeid, state, earlier)
 
+    def _note_silence(self, replica: _Replica, group: Group) -> None:
+        replica.silent.update(self._status.table, group, self._context.now)
+        # Neither a hung query nor a check that passes causes an update.
+        if replica.silent.suspects and not (self._timer and self._timer.pending):
+            self._timer = self._context.call_later(QUERY_INTERVAL, self._on_timer)
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        self._on_answer()
+
     def _report(self, replica: _Replica, group: Group, config: Unit) -> PositionReport:
         table = self._status.table
         state, began_at, problem = replica.answer
@@ -200,12 +221,11 @@ class PositionReports:
             return report._replace(diverged=tuple(sorted(replica.keeping_up.diverged)))
         if primary is None or primary is config:
             return report
-        limit = REDIS_RECEIVE_TIME_MAX if replica.unit.position.database is REDIS else RECEIVE_TIME_MAX
         return report._replace(
             primary=primary.nodeid,
             lag=int(replica.lag.received),
             apply_lag=int(replica.lag.applied),
-            is_behind=replica.lag.received >= limit,
+            is_behind=replica.lag.received >= replica.receive_time_max,
         )
 
 

@@ -63,6 +63,8 @@ class Checks:
         """The request number of each component's latest `end_query`, by the component's name."""
         self._began_at: dict[str, float] = {}
         """When each component's latest check began."""
+        self.passed_at: dict[str, float] = {}
+        """When the latest check that each component has passed began."""
         self._failing_since: dict[str, float] = {}
         """When the first of an AMF-aware component's consecutive failed checks began, counted or not."""
 
@@ -81,6 +83,7 @@ class Checks:
         self._end_queries.clear()
         self._failures.clear()
         self._began_at.clear()
+        self.passed_at.clear()
         self._failing_since.clear()
         self.problems.clear()
 
@@ -138,6 +141,7 @@ class Checks:
         self._watched.discard(component.name)
         self._end_queries.pop(component.name, None)
         self._began_at.pop(component.name, None)
+        self.passed_at.pop(component.name, None)
         self._failing_since.pop(component.name, None)
         self._failures.pop(component.name, None)
         self.problems.pop(component.name, None)
@@ -211,6 +215,7 @@ class Checks:
             return None
         problem = driver.check_problem(component, event)
         if not problem:
+            self.passed_at[component.name] = self._began_at[component.name]
             self._failing_since.pop(component.name, None)
         elif component.aware and self._may_have_waited_for_ring(component):
             self.schedule(component)
