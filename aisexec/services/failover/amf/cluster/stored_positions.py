@@ -36,12 +36,14 @@ class StoredPositions:
         table = self._host.table
         own = table.ties.units.get((group.number, self._host.context.nodeid))
         local = None if own is None else self._local.runners[own.number].unit
-        if own is None or local is None or local.position.database is not MARIADB:
+        if own is None or local is None or local.position.database is None:
             return
         # This also runs beside a 1.13.0 member, because the departure of that member may cause the election.
         state = local.position.state
         if state is not None and (state.is_following or state.is_writable):
             self._set(followed_key(table, own), state.run)
+        if local.position.database is not MARIADB:
+            return
         record = table.replica_record(group)
         is_author = table.chooses_primary(group) and record.primary == own.nodeid and local.is_own_primary
         for unit in (table.cluster.units[number] for number in group.units):

@@ -6,10 +6,14 @@ than it has written.
 
 from __future__ import annotations
 
-from aisexec.config.types.cluster import Group
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.positions import REDIS, Order, database_of
 from aisexec.services.failover.amf.table.fitness import Choice
+from aisexec.services.failover.amf.table.last_position import last_position
+from aisexec.services.failover.amf.table.positions import has_reported_final, reported, uses_positions
 from aisexec.services.failover.amf.table.records import STANDBY
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.failover.amf.table.stored_positions import followed_key
 
 
 def by_last_primary(table: Table, group: Group, choice: Choice) -> Choice:
@@ -31,10 +35,39 @@ def by_last_primary(table: Table, group: Group, choice: Choice) -> Choice:
     will_start = has_room and last.number in choice.units and is_awaited
     if will_start or is_joining(table, last.nodeid):
         return choice._replace(scores={})
+    if last.number in scores and _is_redis(table, last):
+        rivals = [table.cluster.units[one] for one, score in scores.items() if score > scores[last.number]]
+        if not all(has_reported_final(table, rival) for rival in rivals):
+            return choice._replace(scores={})
+        doubted = (rival.number for rival in rivals if not _may_outrank(table, rival, last))
+        scores = {**scores, **dict.fromkeys(doubted, scores[last.number])}
     best = max(scores.values())
     if scores.get(last.number) == best:
         return choice._replace(scores={**scores, last.number: best + 1})
-    return choice
+    return choice._replace(scores=scores)
+
+
+def _is_redis(table: Table, unit: Unit) -> bool:
+    is_redis = unit.replica is not None and database_of(unit.replica) is REDIS
+    return is_redis and uses_positions(table, table.cluster.groups[unit.group])
+
+
+def _may_outrank(table: Table, rival: Unit, last: Unit) -> bool:
+    """Return True if a Redis replica's higher score counts against the last primary.
+
+    A restart can end the history in which offsets compare. Nothing then shows that the replica has received
+    the last writes, because a rename, a failed query or a loss of quorum skips the wait for them.
+    """
+    state = reported(table, rival)
+    if state is None:
+        return False
+    if table.attributes.value(followed_key(table, rival)) == state.run:
+        return True  # it has outlasted the primary, whose restart may have cost data
+    own = reported(table, last)
+    if own is not None and REDIS.compare(state.received, own.applied) is Order.AHEAD:
+        return True
+    ended = last_position(table, table.cluster.groups[last.group])
+    return ended is not None and REDIS.compare(state.received, ended).has_all
 
 
 def is_joining(table: Table, nodeid: int) -> bool:
