@@ -92,6 +92,37 @@ def test_refusal_outlasts_a_reboot():
 
 
 @pytest.mark.tier("ci")
+@pytest.mark.parametrize(("count", "seconds"), [(2, 1), (2, 20), (3, 20)])
+def test_refusal_that_a_power_loss_has_kept_from_the_record_holds(count, seconds):
+    with paf(count) as db:
+        db.do(f"until {NEW} demote", f"power-off {NEW}", f"run {seconds}", f"power-on {NEW}", "run 60")
+        assert (db.attempts, db.current) == ([NEW], set())
+        assert f"the result of the promotion on {NEW} was lost" in status(db)
+        assert f"aisctl service promote db {OLD} --accept-data-loss" in status(db)
+        db.do(f"aisctl service promote db {OLD} --accept-data-loss", "settle")
+        assert (db.promotions, db.losses) == ([OLD], [])
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("count", [2, 3])
+@pytest.mark.parametrize(
+    "events",
+    [
+        (),
+        (f"kill-daemon {NEW}",),
+        ("aisctl service stop db --no-wait", "settle", "aisctl service start db --no-wait"),
+        (f"until {NEW} post-promote", "run 1", f"power-off {NEW}", "run 20", f"power-on {NEW}"),
+    ],
+)
+def test_promotion_that_the_agent_accepts_needs_no_operator(events, count):
+    with database(count, DB.replace("sim:Database", "heartbeat:pgsqlms")) as db:
+        db.do(f"slow {NEW} promote 3", MOVE, f"until {NEW} promote", *events, "run 30")
+        assert db.primary
+        assert len(db.current) == count
+        assert not db.losses
+
+
+@pytest.mark.tier("ci")
 def test_refusal_holds_although_the_target_cannot_store_it():
     with paf() as db:
         db.world.node(NEW).disk.stall(inf)

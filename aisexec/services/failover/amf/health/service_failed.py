@@ -260,7 +260,11 @@ def _lacks_data(service: ServiceFacts) -> Verdict | None:
         return None
     record = table.replica_record(group)
     if not record.current:
-        return Verdict(Health.FAILED, UNDECIDED, _choose_replica(group, usable))
+        reason = UNDECIDED
+        if record.is_tentative:
+            target = view.named([record.primary])
+            reason = f"No replica is promoted, because the result of the promotion on {target} was lost."
+        return Verdict(Health.FAILED, reason, _choose_replica(group, usable))
     if not table.is_record_certain(group):
         # An absent node may have a newer record.
         awaited = (record.contenders - table.present) or (table.nodes_of(group) - table.present)

@@ -95,6 +95,17 @@ class ReplicaRecord(NamedTuple):
             return self._replace(version=self.version + 1, contenders=self.contenders | {old_primary})
         return ReplicaRecord(self.version + 1, old_primary, frozenset({old_primary}), self.contenders)
 
+    @property
+    def is_tentative(self) -> bool:
+        """True if the primary's agent may have refused the promotion, so that no replica is current."""
+        return bool(self.primary) and not self.current
+
+    def tentative(self, primary: int) -> ReplicaRecord:
+        """Like `before_promotion`, but the last version lists no replica as current, not even `primary`."""
+        contenders = self.current | {primary}
+        record = ReplicaRecord(self.version, primary, frozenset(), contenders)
+        return self if record == self else record._replace(version=_next_epoch(self.version))
+
     def with_primary_only(self, nodes: Set[int]) -> ReplicaRecord:
         """Return a later version, in which only the primary is current, and all `nodes` are contenders.
 
@@ -115,8 +126,7 @@ class ReplicaRecord(NamedTuple):
 
     @staticmethod
     def undecided(time: int) -> ReplicaRecord:
-        """Return a record in which no replica is current, and which outranks all that are older than `time`.
-        """
+        """Return a record in which no replica is current, and which outranks all that are older than `time`."""
         return ReplicaRecord(_epoch_at(time), 0, frozenset(), frozenset())
 
     @property

@@ -580,7 +580,13 @@ class Table:
             return DataState.CURRENT
         if not self.is_record_certain(group):
             return DataState.UNKNOWN
-        return DataState.CURRENT if nodeid in self.replica_record(group).current else DataState.STALE
+        record = self.replica_record(group)
+        is_current = nodeid in record.current
+        if record.is_tentative and nodeid == record.primary:
+            # Only a reboot ends that node's role before it has recorded the agent's answer.
+            status = self.reported_statuses(group).get(nodeid)
+            is_current = status is not None and bool(status.switchover)
+        return DataState.CURRENT if is_current else DataState.STALE
 
     # Nodes.
 
