@@ -58,7 +58,7 @@ READ_SECTIONS_MAX: Final = 2048
 """The maximum number of sections that one READ_SECTIONS or ITERATION_READ request examines."""
 
 STORE_SECTIONS_MAX: Final = 256
-"""The maximum number of sections in one STORE_SECTIONS request."""
+"""The maximum number of sections in one STORE_SECTIONS or DELETE_SECTIONS request."""
 
 UPLOAD_BYTES_MAX: Final = 1040 * 1024 * 1024
 """The maximum size of an uploaded request.  It has room for the longest section."""
@@ -99,6 +99,8 @@ class CkptRequest(IntEnum):
     READ_PINNED = 26
     UNPIN = 27
     IDENTIFY = 28
+    DELETE_SECTIONS = 29
+    FIRST_SECTION = 30
 
 
 class CkptEvent(IntEnum):
@@ -183,7 +185,10 @@ class CkptOpenRequest(NamedTuple):
 
 
 class CkptCheckpointRequest(NamedTuple):
-    """A request that names only an open checkpoint, such as CHECKPOINT_CLOSE, STATUS_GET and IDENTIFY."""
+    """A request that names only an open checkpoint, such as CHECKPOINT_CLOSE, STATUS_GET and IDENTIFY.
+
+    The response to FIRST_SECTION is a header and the id of the oldest section, or NO_SECTIONS.
+    """
 
     id: WideI32
     size: WideI32
@@ -462,11 +467,12 @@ class CkptChangesResponse(NamedTuple):
 
 
 class CkptSectionsRequest(NamedTuple):
-    """The READ_SECTIONS and STORE_SECTIONS requests, followed by a string list of section ids.
+    """The READ_SECTIONS, STORE_SECTIONS and DELETE_SECTIONS requests, followed by a string list of ids.
 
     STORE_SECTIONS has a second list with their data, and creates or overwrites each section separately.  Its
     response is a header and one byte for each section, which is 1 if it was stored.  The library repeats the
-    others singly, and so learns their errors.
+    others singly, and so learns their errors.  DELETE_SECTIONS is answered likewise, with 1 for a section
+    that is gone.
     """
 
     id: WideI32
@@ -578,6 +584,8 @@ CALLS = MappingProxyType(
         CkptRequest.READ_PINNED: Call(CKPT_VECTORS_REQUEST),
         CkptRequest.UNPIN: Call(CKPT_CHECKPOINT_REQUEST),
         CkptRequest.IDENTIFY: Call(CKPT_CHECKPOINT_REQUEST),
+        CkptRequest.DELETE_SECTIONS: Call(CKPT_SECTIONS_REQUEST, flow_control=True),
+        CkptRequest.FIRST_SECTION: Call(CKPT_CHECKPOINT_REQUEST),
     }
 )
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from itertools import starmap
 from typing import Any, Final, TypeVar
 
 from aisexec_ipc.layout import Buffer
@@ -20,7 +21,6 @@ from aisexec_ipc.layouts.ckpt import (
     DATA_MAX,
     READ_SECTIONS_MAX,
     SECTION_ID_MAX,
-    STRING_OVERHEAD,
     UPLOAD_BYTES_MAX,
     UPLOAD_VECTORS_MAX,
     CkptCheckpointRequest,
@@ -43,7 +43,7 @@ from libais._common.changes import change
 from libais._common.closing import Closing
 from libais._common.finalizers import postponable_ending, postponable_write
 from libais._common.sa_types import Name, to_time
-from libais.ckpt._bulk import batches, pack_sections_request
+from libais.ckpt._bulk import batches, pack_sections_request, packed_size
 from libais.ckpt._following import Follower, await_report
 from libais.ckpt._handle import CheckpointHandle
 from libais.ckpt._iteration import ContentIteration, SectionIteration
@@ -64,6 +64,7 @@ from libais.errors import (
     InvalidParamError,
     LibraryError,
     NoResourcesError,
+    NoSectionsError,
     NoSpaceError,
     NotExistError,
 )
@@ -462,19 +463,40 @@ class Checkpoint(Closing):
                 yield from found
                 del left[:examined]
 
-    def _store(self, keys: Sequence[bytes], values: Sequence[bytes]) -> list[bool]:
-        """Create or overwrite sections, all in flight together.  Return for each whether it was stored."""
-        what = "saCkptSectionOverwrite"
-        if sum(map(len, keys)) + sum(map(len, values)) + 2 * STRING_OVERHEAD * len(keys) > DATA_MAX:
-            return [False] * len(keys)
-        request = pack_sections_request(CkptRequest.STORE_SECTIONS, self._number, keys, values)
+    def _first_id(self) -> bytes | None:
+        """Return the id with which an iteration would begin, or None if there are no sections."""
+        what = "saCkptSectionIterationNext"
+        head = CkptCheckpointRequest(CkptRequest.FIRST_SECTION, CKPT_CHECKPOINT_REQUEST.size, self._number)
         try:
-            stored = self._request(what, request)[RESPONSE_HEADER.size :]
+            return self._query(what, CKPT_CHECKPOINT_REQUEST.pack(head))[RESPONSE_HEADER.size :]
+        except NoSectionsError:
+            return None
+        except InvalidParamError:  # the daemon is too old for this request
+            with self.sections() as sections:
+                return next((section.section_id for section in sections), None)
+
+    def _store(self, sections: Collection[tuple[bytes, Buffer]]) -> list[bool]:
+        """Create or overwrite sections, all in flight together.  Return for each whether it was stored."""
+        if sum(starmap(packed_size, sections)) > DATA_MAX:
+            return [False] * len(sections)
+        keys, values = zip(*sections, strict=True)
+        return self._change_each("saCkptSectionOverwrite", CkptRequest.STORE_SECTIONS, keys, values)
+
+    def _delete(self, keys: Sequence[bytes]) -> list[bool]:
+        """Delete sections, all in flight together.  Return for each whether it is gone."""
+        return self._change_each("saCkptSectionDelete", CkptRequest.DELETE_SECTIONS, keys)
+
+    def _change_each(
+        self, what: str, identifier: CkptRequest, keys: Sequence[bytes], values: Sequence[Buffer] = ()
+    ) -> list[bool]:
+        request = pack_sections_request(identifier, self._number, keys, values)
+        try:
+            changed = self._request(what, request)[RESPONSE_HEADER.size :]
         except InvalidParamError:  # the daemon is too old for this request
             return [False] * len(keys)
-        if len(stored) != len(keys):
+        if len(changed) != len(keys):
             raise LibraryError(f"{what}: the daemon's response does not match the requested sections")
-        return list(map(bool, stored))
+        return list(map(bool, changed))
 
     # --- for asyncio ---------------------------------------------------------------------------
 

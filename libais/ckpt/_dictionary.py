@@ -7,7 +7,10 @@ from abc import abstractmethod
 from collections.abc import ItemsView, Iterable, Iterator, MutableMapping, ValuesView
 from typing import Any, TypeVar, cast
 
+from aisexec_ipc.layouts.ckpt import STORE_SECTIONS_MAX
 from libais._common.finalizers import postponable_write
+from libais._common.sa_types import decode, encode
+from libais.ckpt._bulk import batches
 
 K = TypeVar("K", bound="str | bytes")
 
@@ -22,6 +25,10 @@ class Dictionary(MutableMapping[K, bytes]):
     @abstractmethod
     def _any_key(self) -> str | None:
         """Return a key without listing them all, or None if the dictionary is empty."""
+
+    @abstractmethod
+    def _delete_together(self, names: list[bytes]) -> list[bool]:
+        """Delete keys in one request.  Return for each whether it is gone."""
 
     def items(self) -> ItemsView[K, bytes]:
         """Return a view of the keys and values.  Iterating over it takes a `snapshot`."""
@@ -41,9 +48,12 @@ class Dictionary(MutableMapping[K, bytes]):
     @postponable_write
     def clear(self) -> None:
         """Delete the keys that exist at the beginning of the call.  This is not atomic."""
-        for key in list(iter(self)):
-            with contextlib.suppress(KeyError):
-                del self[key]
+        entries = [(encode(key), b"") for key in iter(self)]
+        for batch in batches(entries, STORE_SECTIONS_MAX):
+            for name, is_gone in zip(batch, self._delete_together(list(batch)), strict=True):
+                if not is_gone:
+                    with contextlib.suppress(KeyError):
+                        del self[cast("K", decode(name))]
 
 
 class _Items(ItemsView[Any, bytes]):

@@ -8,13 +8,14 @@ from itertools import chain, repeat
 from typing import Any, Final, SupportsIndex, TypeVar, overload
 
 from aisexec_ipc.layouts.ckpt import DATA_MAX, SECTION_ID_MAX, STORE_SECTIONS_MAX
+from libais._common import send_check
 from libais._common.buffers import as_bytes
-from libais._common.call_thread import Assignment, Store, awaitable
+from libais._common.call_thread import Part, Send, awaitable
 from libais._common.changes import change
 from libais._common.closing import Closing
 from libais._common.finalizers import postponable_ending, postponable_write
 from libais._common.sa_types import Name, decode, encode
-from libais.ckpt._bulk import batches
+from libais.ckpt._bulk import batches, packed_size
 from libais.ckpt._checkpoint import Checkpoint
 from libais.ckpt._dictionary import Dictionary, listed_keys
 from libais.ckpt._following import await_report
@@ -88,6 +89,13 @@ class Mapping(Closing, Dictionary[Name]):
     @change
     def __setitem__(self, key: Name, value: bytes) -> None:
         name = _checked(key)
+        # The daemon chooses between a creation and an overwrite, so that a new key costs only one operation.
+        if not self.checkpoint._store([(name, as_bytes(value, "saCkptSectionOverwrite"))])[0]:
+            self._assign_singly(name, value)
+
+    def _assign_singly(self, name: bytes, value: bytes) -> None:
+        """Assign a key that `_store` has not stored, or raise the reason."""
+        send_check.before_retry()
         # An overwrite of a missing key would send a long value to all nodes before it fails.
         is_long = len(as_bytes(value, "saCkptSectionOverwrite")) > DATA_MAX
         if is_long and self._is_missing(name) and self._create(name, value):
@@ -157,10 +165,10 @@ class Mapping(Closing, Dictionary[Name]):
         """
         entries = ((_checked(key), bytes(as_bytes(value, "update"))) for key, value in pairs_of(other, more))
         for batch in batches(entries, STORE_SECTIONS_MAX):
-            stored = self.checkpoint._store(list(batch), list(batch.values()))
+            stored = self.checkpoint._store(batch.items())
             for (name, value), is_stored in zip(batch.items(), stored, strict=True):
                 if not is_stored:
-                    self[name] = value
+                    self._assign_singly(name, value)
 
     @change
     def setdefault(self, key: Name, default: bytes = b"") -> bytes:
@@ -190,8 +198,12 @@ class Mapping(Closing, Dictionary[Name]):
                 yield decode(section.section_id)
 
     def _any_key(self) -> str | None:
-        with self.checkpoint.sections() as sections:
-            return next((decode(section.section_id) for section in sections), None)
+        name = self.checkpoint._first_id()
+        return decode(name) if name else None  # the default section is no key
+
+    @change
+    def _delete_together(self, names: list[bytes]) -> list[bool]:
+        return self.checkpoint._delete(names)
 
     def __len__(self) -> int:
         return self.checkpoint.status_get().number_of_sections
@@ -254,10 +266,10 @@ class Mapping(Closing, Dictionary[Name]):
     @change
     async def aset(self, key: Name, value: bytes) -> None:
         """Assign a key.  Concurrent calls share a request, but each has its own result."""
-        if (assignment := assignment_of(self.checkpoint._store, key, value)) is None:
+        if (part := assignment_of(self.checkpoint._store, key, value)) is None:
             await awaitable(type(self).__setitem__)(self, key, value)
         else:
-            await self.call_thread.call(lambda: self.__setitem__(key, assignment.value), None, assignment)
+            await self.call_thread.call(lambda: self.__setitem__(*part.content), None, part)
 
     aitems = awaitable(snapshot)
     asetdefault = change(awaitable(setdefault))
@@ -272,10 +284,13 @@ class Mapping(Closing, Dictionary[Name]):
         return f"<libais.ckpt.Mapping {self.checkpoint.name!r}>"
 
 
-def assignment_of(store: Store, key: Name, value: bytes) -> Assignment | None:
+def assignment_of(store: Send, key: Name, value: bytes) -> Part | None:
     """Return an assignment that can share a request, or None if its value needs several requests."""
     data = as_bytes(value, "saCkptSectionOverwrite")
-    return Assignment(store, _checked(key), bytes(data)) if len(data) <= DATA_MAX else None
+    if len(data) > DATA_MAX:
+        return None
+    name = _checked(key)
+    return Part(store, (name, bytes(data)), name, packed_size(name, data))
 
 
 def pairs_of(other: Any, more: dict[str, bytes]) -> Iterable[tuple[Name, bytes]]:

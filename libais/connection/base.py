@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import Any, ClassVar, Generic, TypeVar
 
 from aisexec_ipc._cleanup import Override
-from libais._common.call_thread import Assignment
+from libais._common.call_thread import Part
 from libais._common.changes import arun_change, run_change
 from libais._common.closing import Closing
 from libais._common.finalizers import postponable_ending
@@ -61,12 +61,12 @@ class Named(Closing, Generic[H, R]):
         timeout: float | None = None,
         *,
         repeatable: bool = True,
-        assignment: Assignment | None = None,
+        part: Part | None = None,
     ) -> T:
         link = self._link
         return await arun_change(
             what,
-            lambda: link.acall(what, action, timeout, repeatable=repeatable, assignment=assignment),
+            lambda: link.acall(what, action, timeout, repeatable=repeatable, part=part),
         )
 
     @property

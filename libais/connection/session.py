@@ -25,7 +25,7 @@ from aisexec_ipc.waiting import Waiter, default_waiter
 from libais import lck, quorum
 from libais._common import send_check
 from libais._common.background import is_thread_harmful, start_thread, stop_copied_greenlet
-from libais._common.call_thread import Assignment, CallThread, CallTimedOutError
+from libais._common.call_thread import CallThread, CallTimedOutError, Part
 from libais._common.finalizers import postponable_ending, postponed
 from libais._common.finalizing import close_without_waiting, finalizing, wait_for_disconnects
 from libais._common.handle import ServiceHandle
@@ -166,7 +166,7 @@ class Link(Generic[H, R]):
         *,
         repeatable: bool = True,
         is_read: bool = False,
-        assignment: Assignment | None = None,
+        part: Part | None = None,
     ) -> T:
         """Run an action as `call` does, in the link's thread.  The timeout includes the wait for it."""
         notice_fork()
@@ -174,7 +174,7 @@ class Link(Generic[H, R]):
         check_seconds(timeout)
         seconds = self.session.timeout if timeout is None else timeout
         run = functools.partial(self._run, what, action, None, 0.0, repeatable, is_read)
-        return await self._timed(what, self.call_thread.call(run, seconds, assignment), seconds, is_read)
+        return await self._timed(what, self.call_thread.call(run, seconds, part), seconds, is_read)
 
     async def _timed(self, what: str, call: Awaitable[T], seconds: float | None, is_read: bool) -> T:
         """Wait for the call of a thread, and explain its timeout."""

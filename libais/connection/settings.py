@@ -93,10 +93,10 @@ class _Opener:
 
 
 def _store(
-    link: Link[ckpt.Handle, ckpt.Mapping], keys: Sequence[bytes], values: Sequence[bytes]
+    link: Link[ckpt.Handle, ckpt.Mapping], what: str, sections: Sequence[tuple[bytes, bytes]]
 ) -> list[bool]:
     """Make the assignments of several tasks, each of which watches its own timeout."""
-    return link.call("writing", lambda mapping: mapping.checkpoint._store(keys, values), math.inf)
+    return link.call(what, lambda mapping: mapping.checkpoint._store(sections), math.inf)
 
 
 class Settings(Named[ckpt.Handle, ckpt.Mapping], Dictionary[str]):
@@ -116,7 +116,7 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], Dictionary[str]):
         # With retry_for, the handle would give up on a read before the connection's timeout.
         link = Link[ckpt.Handle, ckpt.Mapping](session, _SettingsHandle, self._opener.open, retry_for=0.0)
         link.timeout_advice = f"{CLUSTER_WAITS}, and the daemon's log whether this node lacks the dictionary"
-        self._store = functools.partial(_store, link)
+        self._store = functools.partial(_store, link, f"writing to settings {name!r}")
         self._following = CallThread()
         """Waits for changes on behalf of a task, beside the other calls."""
         super().__init__("settings", name, link, timeout)
@@ -127,7 +127,16 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], Dictionary[str]):
 
     @postponable_write
     def __setitem__(self, key: str, value: bytes) -> None:
-        self._change(f"writing {key!r} to {self._what}", lambda mapping: mapping.__setitem__(key, value))
+        link = self._link
+
+        # Only one attempt is shared.  Each thread waits for the daemon and retries within its own timeout.
+        def assign(mapping: ckpt.Mapping) -> None:
+            if (part := assignment_of(mapping.checkpoint._store, key, value)) is None:
+                mapping[key] = value
+            else:
+                link.call_thread.share(lambda: mapping.__setitem__(*part.content), part, link.session.waiter)
+
+        self._change(f"writing {key!r} to {self._what}", assign)
 
     @postponable_write
     def __delitem__(self, key: str) -> None:
@@ -143,6 +152,10 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], Dictionary[str]):
 
     def _any_key(self) -> str | None:
         return self._link.call(f"reading {self._what}", ckpt.Mapping._any_key, is_read=True)
+
+    def _delete_together(self, names: list[bytes]) -> list[bool]:
+        what = f"clearing {self._what}"
+        return self._change(what, lambda mapping: mapping._delete_together(names), repeatable=False)
 
     def __len__(self) -> int:
         return self._link.call(f"reading {self._what}", len, is_read=True)
@@ -211,8 +224,8 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], Dictionary[str]):
     async def aset(self, key: str, value: bytes) -> None:
         """Assign a key.  Concurrent calls share a request, but each has its own result."""
         what = f"writing {key!r} to {self._what}"
-        assignment = assignment_of(self._store, key, value)
-        await self._achange(what, lambda mapping: mapping.__setitem__(key, value), assignment=assignment)
+        part = assignment_of(self._store, key, value)
+        await self._achange(what, lambda mapping: mapping.__setitem__(key, value), part=part)
 
     @with_callers_locks
     async def asetdefault(self, key: str, default: bytes = b"") -> bytes:

@@ -19,6 +19,7 @@ import itertools
 import logging
 import threading
 import time
+from unittest import mock
 
 import libais
 from aisexec_ipc import deadline
@@ -200,6 +201,11 @@ def get_setting(program):
     assert program.settings.get("key") == b"value"
 
 
+def share_request(program):
+    with mock.patch.object(program.settings._link.call_thread, "_sharers", {"another thread"}):
+        program.settings["key"] = b"value"
+
+
 def use_handles(program):
     program.locks.exclusive(f"{program.name}-free").release()
     program.cmap.get("totem.token")
@@ -221,8 +227,10 @@ def use_asyncio(program):
 
 CALLS = {
     call.__name__: call
-    for call in (get_setting, take_lock, lead, use_queue, use_handles, set_own_variable, use_asyncio)
-}
+    for call in (
+        get_setting, take_lock, lead, use_queue, share_request, use_handles, set_own_variable, use_asyncio,
+    )
+}  # fmt: skip
 
 
 def collect_at_each_point(program, call, stride):

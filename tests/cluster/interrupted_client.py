@@ -261,6 +261,37 @@ def settings_write(client):
 
 
 @case
+def settings_shared_write(client):
+    """Another thread seems to be writing, so the call is queued.  It must not overtake the deletion."""
+    settings = client.settings
+    settings._link.call_thread._sharers.add("another")
+    settings["key"] = b"old"
+    yield functools.partial(settings.__setitem__, "key", b"new")
+    del settings["key"]
+    settings["fixed"] = b"value"
+    assert settings.snapshot() == [("fixed", b"value")]
+    assert settings._link.call_thread._sharers == {"another"}
+
+
+@case
+def settings_first_shared_write(client):
+    """The call starts the thread."""
+    with client.cluster.settings(client.name, durable=False) as settings:
+        settings._link.call_thread._sharers.add("another")
+        yield functools.partial(settings.__setitem__, "key", b"new")
+        settings["key"] = b"last"
+        assert settings["key"] == b"last"
+
+
+@case
+def settings_clear(client):
+    client.settings.update(one=b"", two=b"")
+    yield lambda: (client.settings.popitem(), client.settings.clear())
+    client.settings.clear()
+    assert not client.settings
+
+
+@case
 def settings_read(client):
     yield client.settings.snapshot
     assert client.settings.snapshot() == [("fixed", b"value")]

@@ -63,11 +63,24 @@ def test_inherited_methods_of_a_dictionary_are_linear(dictionary):
     assert sorted(dictionary.values()) == sorted(content.values())
     assert ("key1", b"1") in dictionary.items()
     assert "key1" in dictionary
-    assert requests_of(dictionary.popitem) <= 5
-    assert requests_of(dictionary.clear) < 1.1 * len(content)
+    assert requests_of(dictionary.popitem) == 3
+    assert requests_of(dictionary.clear) < 20
     assert len(dictionary) == 0
     with pytest.raises(KeyError):
         dictionary.popitem()
+
+
+def test_new_key_takes_one_request(dictionary):
+    assert requests_of(lambda: dictionary.__setitem__("new", b"value")) == 1
+    assert dictionary.popitem() == ("new", b"value")
+
+
+def test_clear_deletes_keys_that_exceed_one_request_or_are_no_text(node):
+    with ckpt.Handle(retry_for=TIMEOUT) as handle:
+        mapping = handle.mapping("long keys", ckpt.Attributes(max_sections=300, max_section_id_size=4096))
+        mapping.update({(b"\xff%d" % number).ljust(4096): b"" for number in range(300)})
+        assert requests_of(mapping.clear) < 20
+        assert len(mapping) == 0
 
 
 def test_one_key_is_no_list_of_keys(dictionary):

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 import gevent
 import pytest
 
+from aisexec.services.data.ckpt.responses import response_with
 from aisexec_ipc.connection import IpcError
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import ckpt as layout
@@ -203,6 +204,15 @@ def test_older_daemon_gets_one_request_for_each_key(executive, checkpoint):
     assert sent == ["STORE_SECTIONS", "OVERWRITE", "READ_SECTIONS", "READ"]
 
 
+def test_older_daemon_deletes_key_by_key(executive, checkpoint, monkeypatch):
+    monkeypatch.setattr(ckpt.Mapping, "__iter__", lambda _: iter(["a", "b"]))
+    for error in (CsError.INVALID_PARAM, CsError.NOT_EXIST, CsError.OK):
+        executive.respond(error)
+    ckpt.Mapping(checkpoint).clear()
+    sent = [CkptRequest(request_id(executive)).name for _ in range(3)]
+    assert sent == ["DELETE_SECTIONS", "SECTION_DELETE", "SECTION_DELETE"]
+
+
 def test_closed_checkpoint_raises_bad_handle(
     executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint
 ) -> None:
@@ -338,12 +348,19 @@ def test_cancelled_open_leaves_nothing_open(executive: ScriptedExecutive, handle
 def test_assignment_retries_after_a_concurrent_create(
     executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint
 ) -> None:
-    """Another program creates the key between the failed overwrite and the create."""
+    """Another program keeps creating and deleting the key."""
+    assert executive.rings[1].write(response_with(CkptRequest.STORE_SECTIONS, b"\x00"))
     for answer in (CsError.NOT_EXIST, CsError.EXIST, CsError.OK):
         executive.respond(answer)
     ckpt.Mapping(checkpoint)["key"] = b"value"
-    asked = [request_id(executive) for _ in range(3)]
-    assert asked == [CkptRequest.OVERWRITE, CkptRequest.SECTION_CREATE, CkptRequest.OVERWRITE]
+    sent = [CkptRequest(request_id(executive)).name for _ in range(4)]
+    assert sent == ["STORE_SECTIONS", "OVERWRITE", "SECTION_CREATE", "OVERWRITE"]
+
+
+def test_default_section_is_no_item(executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint) -> None:
+    assert executive.rings[1].write(response_with(CkptRequest.FIRST_SECTION, b""))
+    with pytest.raises(KeyError, match="empty"):
+        ckpt.Mapping(checkpoint).popitem()
 
 
 def test_missing_keys_behave_as_in_a_dict(executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint) -> None:

@@ -10,6 +10,7 @@ import threading
 import pytest
 
 import libais
+from aisexec.services.data.ckpt.responses import response_with
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import ckpt as layout
 from aisexec_ipc.layouts.calls import pack_response
@@ -203,9 +204,10 @@ def test_handle_says_why_its_retries_have_failed(daemon, handle):
 
 @pytest.mark.parametrize("attributes", [COLLOCATED, None], ids=["creator", "other program"])
 def test_missing_active_replica_is_no_missing_key(daemon, handle, attributes):
-    daemon.answers = itertools.repeat(CsError.NOT_EXIST)
     mapping = ckpt.Mapping(handle.open("state", attributes))
     for name in "getitem", "get", "in", "pop", "del", "setdefault", "setitem", "aget":
+        first = [response_with(CkptRequest.STORE_SECTIONS, b"\x00")] if name == "setitem" else []
+        daemon.answers = itertools.chain(first, itertools.repeat(CsError.NOT_EXIST))
         with pytest.raises(errors.NotExistError, match="no active replica"):
             CALLS[name](mapping)
 

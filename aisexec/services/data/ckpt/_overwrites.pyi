@@ -6,7 +6,10 @@ from aisexec.services.data.ckpt.registry import Registry
 from aisexec.services.data.ckpt.requests import Requests
 
 class OverwriteRequests:
-    """Compiled handler of CkptRequest.OVERWRITE. It multicasts the requests that pass all local checks."""
+    """Compiled handler of OVERWRITE, and of a STORE_SECTIONS that overwrites one section.
+
+    It multicasts the requests that pass all local checks.
+    """
 
     def __init__(
         self,

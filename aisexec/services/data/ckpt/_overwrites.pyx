@@ -1,8 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """The compiled fast path for section overwrites, from request to response. See _overwrites.pyi."""
 
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_GET_SIZE
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
+from libc.string cimport memcpy
 
 from aisexec.services.data.ckpt._state cimport CheckpointState, OutboxState, Pending, SectionState
 
@@ -12,8 +13,10 @@ from aisexec.services.data.ckpt import ops as ckpt_ops
 from aisexec.services.data.ckpt import state as ckpt_state
 from aisexec.services.data.ckpt.messages import SERVICE
 from aisexec.services.data.ckpt.outbox import Undecided
+from aisexec.services.data.ckpt.responses import response_with
+from aisexec.services.data.ckpt.user import Batch
 from aisexec_ipc.layouts.calls import pack_response
-from aisexec_ipc.layouts.ckpt import CkptOpenFlag, CkptRequest
+from aisexec_ipc.layouts.ckpt import CKPT_SECTIONS_REQUEST, DATA_MAX, CkptOpenFlag, CkptRequest
 from aisexec_ipc.errors import CsError
 
 
@@ -37,6 +40,17 @@ cdef packed struct Overwrite:  # aisexec_ipc.layouts.ckpt.CKPT_OVERWRITE_REQUEST
     uint32_t data_size
     uint32_t pad
 
+cdef packed struct StoreOne:  # aisexec_ipc.layouts.ckpt.CKPT_SECTIONS_REQUEST and the size of the only id
+    int32_t id
+    int32_t pad1
+    int64_t size
+    uint32_t checkpoint
+    uint32_t section_count
+    uint32_t section_id_size
+
+cdef int32_t STORE_SECTIONS = CkptRequest.STORE_SECTIONS
+cdef Py_ssize_t STORE_MAX = CKPT_SECTIONS_REQUEST.size + DATA_MAX
+cdef bytes STORED = response_with(CkptRequest.STORE_SECTIONS, b"\x01")
 cdef object OVERWRITE = int(CkptRequest.OVERWRITE)
 cdef int32_t OVERWRITE_ID = exec_id(SERVICE, CkptRequest.OVERWRITE)
 cdef bytes DONE = pack_response(CkptRequest.OVERWRITE, CsError.OK)
@@ -47,6 +61,36 @@ cdef uint64_t MIX = ckpt_state._MIX
 cdef object new_tuple = tuple.__new__
 
 assert Undecided._fields == ("pending", "serial", "changed", "detail", "durable", "creates")
+assert sizeof(StoreOne) == CKPT_SECTIONS_REQUEST.size + sizeof(uint32_t)
+
+
+cdef bytes as_overwrite(bytes message):
+    """Convert a STORE_SECTIONS of one section as batches.assignments does. Return None for any other."""
+    cdef const char *start = PyBytes_AS_STRING(message)
+    cdef const StoreOne *store = <const StoreOne *>start
+    cdef Py_ssize_t size = PyBytes_GET_SIZE(message)
+    cdef Py_ssize_t data_at
+    cdef uint32_t data_size
+    cdef bytes converted
+    cdef Overwrite *request
+    if size > STORE_MAX or store.section_count != 1 or not 0 < store.section_id_size <= size:
+        return None
+    data_at = sizeof(StoreOne) + store.section_id_size + sizeof(uint32_t)
+    if data_at > size:
+        return None
+    memcpy(&data_size, start + data_at - sizeof(uint32_t), sizeof(uint32_t))
+    if data_size != size - data_at:
+        return None
+    converted = PyBytes_FromStringAndSize(NULL, sizeof(Overwrite) + store.section_id_size + data_size)
+    request = <Overwrite *>PyBytes_AS_STRING(converted)
+    request.id = OVERWRITE
+    request.size = PyBytes_GET_SIZE(converted)
+    request.total_size = request.data_size = data_size
+    request.checkpoint = request.pad = 0
+    request.section_id_size = store.section_id_size
+    memcpy(request + 1, store + 1, store.section_id_size)
+    memcpy(<char *>(request + 1) + store.section_id_size, start + data_at, data_size)
+    return converted
 
 
 cdef class OverwriteRequests:
@@ -73,15 +117,22 @@ cdef class OverwriteRequests:
         cdef object handle
         cdef CheckpointState checkpoint
         cdef uint64_t size
+        cdef const StoreOne *store = NULL
         if user is None or user.busy or not PyBytes_CheckExact(message):
             return False
-        if PyBytes_GET_SIZE(message) < <Py_ssize_t>sizeof(Overwrite):
+        if PyBytes_GET_SIZE(message) < <Py_ssize_t>sizeof(StoreOne):
+            return False
+        original = message
+        if (<const StoreOne *>PyBytes_AS_STRING(original)).id == STORE_SECTIONS:
+            store = <const StoreOne *>PyBytes_AS_STRING(original)
+            message = as_overwrite(<bytes>original)
+        if message is None or PyBytes_GET_SIZE(message) < <Py_ssize_t>sizeof(Overwrite):
             return False
         request = <const Overwrite *>PyBytes_AS_STRING(message)
         size = <uint64_t>sizeof(Overwrite) + request.section_id_size + request.data_size
         if size != <uint64_t>PyBytes_GET_SIZE(message):
             return False
-        handle = user.handles.get(request.checkpoint)
+        handle = user.handles.get(store.checkpoint if store else request.checkpoint)
         if handle is None or not <long>handle.flags & WRITE:
             return False
         checkpoint = handle.checkpoint
@@ -94,11 +145,15 @@ cdef class OverwriteRequests:
         size = max(request.total_size, <uint64_t>request.data_size)
         if size > SECTION_MAX or self.registry.bytes + size > self.requests.limits.bytes:
             return False
+        if store:
+            if (<const char *>(store + 1))[:store.section_id_size] not in checkpoint.sections:
+                return False
+            user.batch = Batch(STORE_SECTIONS, bytearray(1), 1)
         user.busy = True
-        self.send(user, checkpoint, <bytes>message)
+        self.send(user, checkpoint, <bytes>message, 1 if store else 0)
         return True
 
-    cdef int send(self, user, CheckpointState checkpoint, bytes message) except -1:
+    cdef int send(self, user, CheckpointState checkpoint, bytes message, number) except -1:
         # This mirrors Outbox.submit.
         cdef OutboxState outbox = self.outbox
         cdef Pending pending = Pending.__new__(Pending)
@@ -107,7 +162,7 @@ cdef class OverwriteRequests:
         pending.function = OVERWRITE
         pending.checkpoint = checkpoint
         pending.request = message
-        pending.number = 0
+        pending.number = number
         if outbox.unsent or outbox.closed or outbox.awaits_quorum:
             outbox.submit(pending)
             return 0
@@ -211,9 +266,11 @@ cdef class OverwriteMessages:
         if pending is None:
             return 0
         user = pending.user
-        if user is None or pending.number or user.queue or user.id not in self.requests.users:
+        if (user is None or user.queue or user.id not in self.requests.users
+                or (pending.number and len(user.batch.done) > 1)):
             self.requests.on_applied(pending, CsError.OK)
             return 0
-        self.context.respond(user.id, DONE)
+        self.context.respond(user.id, STORED if pending.number else DONE)
+        user.batch = None
         user.busy = False
         return 0

@@ -1,4 +1,4 @@
-"""Turns a STORE_SECTIONS request into ordinary operations, which are in flight together."""
+"""Turns STORE_SECTIONS and DELETE_SECTIONS into ordinary operations, which are in flight together."""
 
 from __future__ import annotations
 
@@ -6,17 +6,20 @@ from collections.abc import Iterator
 
 from aisexec.services.data.ckpt.state import Checkpoint
 from aisexec.services.data.ckpt.user import Pending, User
+from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.ckpt import (
     CKPT_OVERWRITE_REQUEST,
     CKPT_SECTION_CREATE_REQUEST,
+    CKPT_SECTION_REQUEST,
     CkptOverwriteRequest,
     CkptRequest,
     CkptSectionCreateRequest,
+    CkptSectionRequest,
 )
 from aisexec_ipc.layouts.sa import TIME_END
 
 
-def operations(
+def assignments(
     user: User, checkpoint: Checkpoint, keys: list[bytes], values: list[bytes], sections: int, size: int
 ) -> Iterator[Pending]:
     """Yield an overwrite or a creation for each section. Its `number` is its place, counted from 1.
@@ -35,6 +38,22 @@ def operations(
             yield Pending(user, CkptRequest.SECTION_CREATE, checkpoint, _creation(key, value), number)
         else:
             yield Pending(user, CkptRequest.OVERWRITE, checkpoint, _overwrite(key, value), number)
+
+
+def deletions(user: User, checkpoint: Checkpoint, keys: list[bytes]) -> Iterator[Pending]:
+    """Yield a deletion for each section. Its `number` is its place, counted from 1."""
+    function = CkptRequest.SECTION_DELETE
+    for number, key in enumerate(keys, 1):
+        head = CkptSectionRequest(function, CKPT_SECTION_REQUEST.size + len(key), 0, 0, len(key))
+        yield Pending(user, function, checkpoint, CKPT_SECTION_REQUEST.pack(head) + key, number)
+
+
+def has_succeeded(pending: Pending, error: CsError) -> bool:
+    """Return True if an operation's section is stored or gone, so that the library need not repeat it."""
+    if error is CsError.NOT_EXIST and pending.function == CkptRequest.SECTION_DELETE:
+        # A checkpoint without an active replica has the same error.
+        return pending.checkpoint is not None and not pending.checkpoint.chooses_replica
+    return error is CsError.OK
 
 
 def _creation(key: bytes, value: bytes) -> bytes:

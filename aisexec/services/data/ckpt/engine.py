@@ -7,7 +7,7 @@ and the protocol is in docs/protocol/services.md.
     scheduler, user               client connections, and the order of their requests
     requests, responses           requests that change something
     reading, queries              requests that the local copy answers
-    batches                       requests that store many sections
+    batches                       requests that store or delete many sections
     uploading, uploads, pins      changes and reads that are too long for one request
     follower, following           clients that follow a checkpoint's changes
     outbox                        this node's operations in flight
@@ -208,11 +208,12 @@ class Ckpt(Service):
     def requests(self) -> Mapping[int, Request]:
         """Return the handlers of all saCkpt calls. Overwrites and reads try a compiled fast path first."""
         table = dict(self._requests.table())
-        plain = table[CkptRequest.OVERWRITE]
-        quick = OverwriteRequests(
-            self.context, self._requests, self.registry, self._outbox, plain.handler
-        )
-        table[CkptRequest.OVERWRITE] = plain._replace(handler=quick)
+        for number in CkptRequest.OVERWRITE, CkptRequest.STORE_SECTIONS:
+            plain = table[number]
+            quick = OverwriteRequests(
+                self.context, self._requests, self.registry, self._outbox, plain.handler
+            )
+            table[number] = plain._replace(handler=quick)
         plain = table[CkptRequest.READ]
         reads = ReadRequests(self.context, self._requests, plain.handler)
         table[CkptRequest.READ] = plain._replace(handler=reads)

@@ -71,6 +71,9 @@ CKPT_ITERATIONS_PER_CLIENT_MAX: Final = 64
 CKPT_ITERATION_SECTIONS_MAX: Final = 4 * 1024 * 1024
 """Maximum total number of unvisited sections in all open iterations of one connection."""
 
+CKPT_FRONT_KEYS_MAX: Final = 256
+"""The number of section ids that a checkpoint remembers for FIRST_SECTION requests."""
+
 CKPT_SECTIONS_PER_ANSWER_MAX: Final = 128
 """Maximum number of sections in one response to ITERATION_NEXT."""
 

@@ -12,6 +12,7 @@ from aisexec.services.data.ckpt.limits import (
     CKPT_SECTIONS_PER_ANSWER_MAX,
 )
 from aisexec.services.data.ckpt.long_version import LongVersion
+from aisexec.services.data.ckpt.responses import response_with
 from aisexec.services.data.ckpt.state import Checkpoint
 from aisexec.services.data.ckpt.user import Answer, Iteration, User
 from aisexec_ipc.errors import CsError
@@ -88,6 +89,15 @@ def status(user: User, checkpoint: Checkpoint, message: bytes) -> Answer:
         section_count=len(checkpoint.sections),
     )
     return Answer(CKPT_STATUS_RESPONSE.pack(response))
+
+
+def first_section(user: User, checkpoint: Checkpoint, message: bytes) -> Answer:
+    """Return the id of the oldest section."""
+    if checkpoint.inactive:
+        return Answer(pack_response(CkptRequest.FIRST_SECTION, CsError.NOT_EXIST))
+    if not checkpoint.sections:
+        return Answer(pack_response(CkptRequest.FIRST_SECTION, CsError.NO_SECTIONS))
+    return Answer(response_with(CkptRequest.FIRST_SECTION, checkpoint.first_key()))
 
 
 def iteration_initialize(user: User, checkpoint: Checkpoint, message: bytes) -> Answer:

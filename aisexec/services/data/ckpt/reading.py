@@ -47,6 +47,7 @@ class Reading:
         """Return the handlers by request id."""
         return {
             CkptRequest.STATUS_GET: self._query(queries.status, requested_checkpoint),
+            CkptRequest.FIRST_SECTION: self._query(queries.first_section, requested_checkpoint),
             CkptRequest.ITERATION_INITIALIZE: self._query(
                 queries.iteration_initialize,
                 lambda message: CKPT_ITERATION_INITIALIZE_REQUEST.unpack(message).checkpoint,

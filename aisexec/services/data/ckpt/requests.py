@@ -88,7 +88,8 @@ class Requests:
             CkptRequest.OVERWRITE: self._overwrite,
             CkptRequest.SYNCHRONIZE: self._synchronize,
             CkptRequest.SYNCHRONIZE_ASYNC: self._synchronize,
-            CkptRequest.STORE_SECTIONS: self._store_sections,
+            CkptRequest.STORE_SECTIONS: self._change_sections,
+            CkptRequest.DELETE_SECTIONS: self._change_sections,
         }
 
     def table(self) -> Mapping[int, Request]:
@@ -340,37 +341,42 @@ class Requests:
         else:
             self._submit(user, checkpoint, message)
 
-    def _store_sections(self, user: User, message: bytes) -> None:
+    def _change_sections(self, user: User, message: bytes) -> None:
+        """Handle STORE_SECTIONS and DELETE_SECTIONS."""
         request = CKPT_SECTIONS_REQUEST.unpack(message)
         if request.section_count > STORE_SECTIONS_MAX or len(message) > CKPT_SECTIONS_REQUEST.size + DATA_MAX:
-            raise BadMessageError(f"more than {STORE_SECTIONS_MAX} sections or {DATA_MAX} bytes to store")
+            raise BadMessageError(f"more than {STORE_SECTIONS_MAX} sections or {DATA_MAX} bytes to change")
+        is_store = request.id == CkptRequest.STORE_SECTIONS
         keys, at = unpack_strings(message, CKPT_SECTIONS_REQUEST.size, request.section_count)
-        values, _ = unpack_strings(message, at, request.section_count)
+        values, _ = unpack_strings(message, at, request.section_count if is_store else 0)
         checkpoint = self._scheduler.opened(user, message, request.checkpoint, _WRITE)
         if checkpoint is None:
             return
-        room = self.limits.sections - self._registry.sections, self.limits.bytes - self._registry.bytes
-        operations = list(batches.operations(user, checkpoint, keys, values, *room))
+        if is_store:
+            room = self.limits.sections - self._registry.sections, self.limits.bytes - self._registry.bytes
+            operations = list(batches.assignments(user, checkpoint, keys, values, *room))
+        else:
+            operations = list(batches.deletions(user, checkpoint, keys))
         if not operations:
-            self._context.respond(user.id, responses.stored_response(bytes(len(keys))))
+            self._context.respond(user.id, responses.response_with(request.id, bytes(len(keys))))
             return
         user.busy = True
-        user.batch = Batch(bytearray(len(keys)), len(operations))
+        user.batch = Batch(request.id, bytearray(len(keys)), len(operations))
         for pending in operations:
             self._outbox.submit(pending)
 
-    def _on_part_applied(self, user: User, number: int, error: CsError) -> None:
+    def _on_part_applied(self, user: User, pending: Pending, error: CsError) -> None:
         batch = user.batch
         assert batch is not None
-        batch.stored[number - 1] = error is CsError.OK
+        batch.done[pending.number - 1] = batches.has_succeeded(pending, error)
         batch.has_timed_out |= error is CsError.TIMEOUT
         batch.unanswered -= 1
         if not batch.unanswered:
             user.batch = None
             if batch.has_timed_out:
-                answer = responses.response(CkptRequest.STORE_SECTIONS, CsError.TIMEOUT, 0)
+                answer = responses.response(batch.request, CsError.TIMEOUT, 0)
             else:
-                answer = responses.stored_response(bytes(batch.stored))
+                answer = responses.response_with(batch.request, bytes(batch.done))
             self._context.respond(user.id, answer)
             self._scheduler.serve_queued(user)
 
@@ -395,7 +401,7 @@ class Requests:
                 flags = CKPT_OPEN_REQUEST.unpack(pending.request).open_flags
                 user.handles[pending.number] = Handle(opened, flags)
         elif pending.number:
-            self._on_part_applied(user, pending.number, error)
+            self._on_part_applied(user, pending, error)
             return
         if function in responses.EVENTS:
             self._context.event(user.id, responses.EVENTS[function](pending, error))

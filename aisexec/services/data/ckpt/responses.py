@@ -44,10 +44,9 @@ def commit_response(error: CsError, detail: int | bytes) -> bytes:
     return CKPT_COMMIT_RESPONSE.pack(head) + key
 
 
-def stored_response(stored: bytes) -> bytes:
-    """Encode the response to STORE_SECTIONS. `stored` has one byte for each section."""
-    size = RESPONSE_HEADER.size + len(stored)
-    return RESPONSE_HEADER.pack(ResponseHeader(CkptRequest.STORE_SECTIONS, size, CsError.OK)) + stored
+def response_with(request: int, body: bytes) -> bytes:
+    """Encode a successful response that has plain bytes after its header."""
+    return RESPONSE_HEADER.pack(ResponseHeader(request, RESPONSE_HEADER.size + len(body), CsError.OK)) + body
 
 
 _WRITTEN = write_response(CsError.OK, 0)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import islice
 
 from aisexec.services.base.precedence import NEVER, QuorateChange
 from aisexec.services.data.ckpt._state import CheckpointState, SectionState
+from aisexec.services.data.ckpt.limits import CKPT_FRONT_KEYS_MAX
 from aisexec.services.data.ckpt.long_version import LongVersion
 from aisexec.services.data.ckpt.messages import CheckpointId, Version
 from aisexec_ipc.layout import Buffer
@@ -95,6 +97,7 @@ class Checkpoint(CheckpointState):
     """This node's replica of a checkpoint."""
 
     __slots__ = (
+        "_front",
         "active",
         "changed_at",
         "expirations",
@@ -117,6 +120,8 @@ class Checkpoint(CheckpointState):
         self.attributes = attributes
         self.unlinked = False
         self.sections = {}
+        self._front: list[bytes] = []
+        """The oldest section ids, the oldest last, as `first_key` has last found them."""
         self.used = 0
         self.next_section = 1
         """The next number to try when a section id has to be generated."""
@@ -168,6 +173,18 @@ class Checkpoint(CheckpointState):
         """Set the node of the active replica; 0 means none."""
         self.active = nodeid
         self.inactive = self.chooses_replica and not nodeid
+
+    def first_key(self) -> bytes:
+        """Return the id of the oldest section. A section that was deleted and created again may count as old.
+
+        An iterator over a dict steps over all deleted entries, so one search must serve many calls.
+        """
+        assert self.sections
+        while self._front and self._front[-1] not in self.sections:
+            self._front.pop()
+        if not self._front:
+            self._front = list(islice(self.sections, CKPT_FRONT_KEYS_MAX))[::-1]
+        return self._front[-1]
 
     def replaced(self, key: bytes) -> Section:
         """Replace a section with a copy, and return the copy. Indexes being sent keep the original."""

@@ -66,13 +66,14 @@ class Held(NamedTuple):
 
 @dataclass(slots=True)
 class Batch:
-    """A STORE_SECTIONS request in progress."""
+    """A STORE_SECTIONS or DELETE_SECTIONS request in progress."""
 
-    stored: bytearray
-    """One byte for each section, which is 1 once it is stored."""
+    request: int
+    done: bytearray
+    """One byte for each section, which is 1 once it is stored or gone."""
     unanswered: int
     has_timed_out: bool = False
-    """True if a section has been applied but not committed, which `stored` cannot express."""
+    """True if a section has been applied but not committed, which `done` cannot express."""
 
 
 @dataclass(slots=True)

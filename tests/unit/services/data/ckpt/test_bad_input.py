@@ -149,6 +149,9 @@ REQUESTS = [
     layouts.CKPT_CHANGES_REQUEST.pack(layouts.CkptChangesRequest(CkptRequest.CHANGES, 0, 0, 0, 0)),
     pack_sections_request(CkptRequest.READ_SECTIONS, 1, [b"a", b"new"]),
     pack_sections_request(CkptRequest.STORE_SECTIONS, 1, [b"a", b"b", b"b"], [b"data", b"", b"x"]),
+    pack_sections_request(CkptRequest.STORE_SECTIONS, 1, [b"a"], [b"data"]),
+    pack_sections_request(CkptRequest.DELETE_SECTIONS, 1, [b"b", b"", b"new"]),
+    checkpoint_request(CkptRequest.FIRST_SECTION, 1),
 ]
 
 

@@ -7,10 +7,12 @@ from collections.abc import Callable
 
 import pytest
 
+from aisexec.services.data.ckpt import batches
 from aisexec.services.data.ckpt import engine as ckpt
 from aisexec.services.data.ckpt._overwrites import OverwriteMessages
 from aisexec_ipc.layouts import ckpt as layouts
 from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptOpenFlag, CkptRequest, Vector
+from libais.ckpt._bulk import pack_sections_request
 from tests.unit.services.data.ckpt.support import ATTRIBUTES, EVERYTHING, CkptNode, Program, Ring
 
 pytestmark = pytest.mark.tier("test")
@@ -31,6 +33,14 @@ def request(draw: random.Random, checkpoint: int) -> bytes:
         CkptRequest.OVERWRITE, size, total, checkpoint, len(key), max(0, said) & 0xFFFFFFFF
     )
     return layouts.CKPT_OVERWRITE_REQUEST.pack(head) + key + data
+
+
+def store_request(draw: random.Random, checkpoint: int) -> bytes:
+    """Return a random STORE_SECTIONS request, which is usually valid and has one section."""
+    keys = draw.choices((*KEYS[:3], b"%d" % draw.randrange(9)), k=draw.choice((1, 1, 1, 1, 0, 2)))
+    values = [draw.randbytes(draw.choice((0, 1, 100, 2049, 6001))) for _ in keys]
+    message = pack_sections_request(CkptRequest.STORE_SECTIONS, checkpoint, keys, values)
+    return draw.choices((message, message + b"x", message[:-1] if keys else message), (100, 5, 1))[0]
 
 
 def read_request(draw: random.Random, checkpoint: int) -> bytes:
@@ -66,6 +76,8 @@ def run_workload(seed: int) -> list[object]:
         if program.node.context.closed:
             program = programs[0]
         program.send(CkptRequest.OVERWRITE, request(draw, draw.choice((1, 1, 2, 2, 3, 4, 9))))
+        if draw.random() < 0.5:
+            program.send(CkptRequest.STORE_SECTIONS, store_request(draw, draw.choice((1, 1, 2, 2, 3, 4, 9))))
         if draw.random() < 0.3:
             program.send(CkptRequest.READ, read_request(draw, draw.choice((1, 1, 2, 2, 3, 4, 9))))
         if draw.random() < 0.7:
@@ -112,3 +124,15 @@ def test_ordinary_overwrites_take_the_compiled_path(monkeypatch: pytest.MonkeyPa
         assert program.overwrite(number, b"", bytes(size)) == 1
     assert left == []
     assert ring.nodes[1].content()[b"one"] == {b"": bytes(5000)}
+
+
+def test_assignment_of_an_existing_key_takes_the_compiled_path(monkeypatch: pytest.MonkeyPatch) -> None:
+    ring = Ring(CkptNode(1, 5.0), CkptNode(2, 5.0), seq=4)
+    program = Program(ring, ring.nodes[0])
+    number = program.open(b"state")
+    program.create(number, b"key")
+    monkeypatch.delattr(batches, "assignments")
+    monkeypatch.delattr(batches, "has_succeeded")
+    request = pack_sections_request(CkptRequest.STORE_SECTIONS, number, [b"key"], [b"value"])
+    assert program.call(CkptRequest.STORE_SECTIONS, request).endswith(b"\x01")
+    assert ring.nodes[1].content()[b"state"] == {b"key": b"value"}
