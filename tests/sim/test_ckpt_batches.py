@@ -1,9 +1,10 @@
-"""The batches of `Mapping.update` on a durable checkpoint, interrupted by faults."""
+"""The batches of `Mapping.update` and `Mapping.clear` on a durable checkpoint, interrupted by faults."""
 
 from __future__ import annotations
 
 import pytest
 
+from aisexec.services.data.ckpt import batches
 from aisexec_tools.sim.checkers.calls import programs, snapshots_of
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
@@ -61,8 +62,8 @@ def test_acknowledged_batches_survive_and_are_reported(seed, fault):
     assert not result.failed, result.violation or result.crash
     history = result.history
     calls = [call for program in programs(history, "ckpt") for call in program.calls.values()]
-    batches = [call for call in calls if call.request == "ckpt.store"]
-    assert any(batch.called.at <= FAULT_AT < batch.until for batch in batches)
+    stores = [call for call in calls if call.request == "ckpt.store"]
+    assert any(batch.called.at <= FAULT_AT < batch.until for batch in stores)
 
     writes = Writes(history)
     assert any(write.call.until < FAULT_AT for write in writes.by_call.values())
@@ -77,3 +78,37 @@ def test_acknowledged_batches_survive_and_are_reported(seed, fault):
     stored = {write.key for write in writes.by_call.values() if write.call.until < 16}
     assert after_fault is None or stored <= set(after_fault)  # None tells the follower to read everything
     assert sorted(last) == [b"a", b"g"]
+
+
+CLEARING = PLAN.partition("3 ckpt.store")[0] + """
+3 ckpt.store 1 11 a,b,c 1 20
+3.5 ckpt.first 1 11
+3.5 ckpt.clear 1 11 a,missing
+3.5 ckpt.first 1 11
+{repeated}
+{fault}
+17 use 1 14 ckpt
+17 ckpt.open 1 14 one end
+17 ckpt.first 1 14
+17 ckpt.clear 1 14 b,c,d,e
+17 ckpt.first 1 14
+"""
+REPEATED = "3.98 ckpt.store 1 11 d,e 1 20\n3.98 ckpt.clear 1 11 d,e\n3.98 ckpt.first 1 11\n" * 20
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_cleared_sections_stay_deleted(fault):
+    result = run(parse(CLEARING.format(seed=1, repeated=REPEATED, fault=FAULTS[fault])))
+    assert not result.failed, result.violation or result.crash
+    calls = [call for program in programs(result.history, "ckpt") for call in program.calls.values()]
+    assert any(call.called.at <= FAULT_AT < call.until for call in calls)
+    first, *others, last = (one.answer.result for one in calls if one.request == "ckpt.first" and one.answer)
+    assert (first, last) == ((b"a",), ())
+    assert set(others) <= {(b"b",), (b"c",)}
+
+
+def test_checker_finds_a_batch_that_deletes_nothing(monkeypatch):
+    deletions = batches.deletions
+    monkeypatch.setattr(batches, "deletions", lambda *call: deletions(*call[:2], [b"?"] * len(call[2])))
+    result = run(parse(CLEARING.format(seed=1, repeated="", fault="")))
+    assert "which it has deleted" in str(result.violation)

@@ -19,7 +19,7 @@ UNANSWERED = frozenset(
 
 WRITES = frozenset(
     [f"ckpt.{verb}" for verb in ("open", "unlink", "retain", "create", "delete", "expire")]
-    + ["ckpt.write", "ckpt.overwrite", "ckpt.store"]
+    + ["ckpt.write", "ckpt.overwrite", "ckpt.store", "ckpt.clear"]
     + [f"msg.{verb}" for verb in ("open", "unlink", "group", "send", "ask", "get", "reply")]
 )
 """The requests that change a checkpoint or a queue. A node without quorum refuses them if that is durable."""

@@ -1,12 +1,14 @@
 """Checks that an acknowledged write stays until it is overwritten or deleted, or its section expires.
 
 The check covers the writer's later reads, and the state of the writer's node when it leaves the ring. Other
-checkers cover the other nodes and merges.
+checkers cover the other nodes and merges. The answer to FIRST_SECTION must also agree with the client's
+writes and deletions.
 """
 
 from __future__ import annotations
 
-from aisexec_tools.sim.checkers.calls import programs
+from aisexec_ipc.errors import CsError
+from aisexec_tools.sim.checkers.calls import Call, programs
 from aisexec_tools.sim.checkers.sync_periods import SyncPeriod, sync_periods
 from aisexec_tools.sim.cluster.history import History, Violation
 from aisexec_tools.sim.services.ckpt.snapshot import CheckpointSnapshot
@@ -35,6 +37,30 @@ def check(history: History) -> None:
                 if write is not None and (why := writes.lost(write, data, call.until)):
                     raise Violation(PROPERTY, f"{program} reads: {why}", (write.call.called, call.called))
         _check_end(stay, latest, writes)
+        _check_first_sections(stay, writes)
+
+
+def _check_first_sections(stay: SyncPeriod, writes: Writes) -> None:
+    earlier: dict[tuple[int, int], list[Call]] = {}
+    for program, call in stay.answered:
+        calls = earlier.setdefault((program.connected.pid, call.about[0]), [])
+        if call.request == "ckpt.first":
+            for one in calls:
+                if why := _contradiction(one, call, writes):
+                    raise Violation(PROPERTY, f"{program} asks for the first section: {why}", (call.called,))
+        elif call.done and call.called.at > stay.begin.at:
+            calls.append(call)
+
+
+def _contradiction(earlier: Call, first: Call, writes: Writes) -> str:
+    """Explain why the answer to `first` contradicts a successful call, or return an empty string."""
+    assert first.answer is not None
+    if first.answer.error == CsError.NO_SECTIONS and (write := writes.by_call.get(id(earlier))):
+        return writes.lost(write, None, first.until)
+    is_deleted = earlier.request == "ckpt.delete" and first.answer.result == (earlier.about[2],)
+    if is_deleted and not writes.may_exist_after(earlier, first.until):
+        return f"it gets {earlier.about[2]!r}, which it has deleted at {earlier.until:.6f}"
+    return ""
 
 
 def _check_end(stay: SyncPeriod, latest: Latest, writes: Writes) -> None:

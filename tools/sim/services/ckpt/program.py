@@ -49,6 +49,8 @@ class CkptProgram(Caller):
     * write: section id, offset, message
     * overwrite: section id, message
     * store: section ids, messages. Each section is also recorded as an overwrite, for the checkers.
+    * clear: section ids. Each section is also recorded as a delete.
+    * first: nothing
     * piece: nothing. The commit of an upload is recorded as an overwrite.
     * read, copy, delete, pin: section id
     * read pinned: section id, the data read before
@@ -69,6 +71,8 @@ class CkptProgram(Caller):
         "write": "NODE PID SECTION OFFSET COUNT SIZE: write SIZE bytes at OFFSET, COUNT times",
         "overwrite": "NODE PID SECTION COUNT SIZE: replace the section with SIZE bytes, COUNT times",
         "store": "NODE PID SECTIONS COUNT SIZE: store SECTIONS, such as `a,b`, in one batch, COUNT times",
+        "clear": "NODE PID SECTIONS: delete SECTIONS, such as `a,b`, in one batch",
+        "first": "NODE PID: ask for the id of the oldest section",
         "read": "NODE PID SECTION",
         "upload": "NODE PID COUNT SIZE: replace the section `long` with SIZE bytes in pieces, COUNT times",
         "download": "NODE PID COUNT: pin the section `long` and read it in pieces, COUNT times",
@@ -247,7 +251,19 @@ class CkptProgram(Caller):
             body = ckpt.pack_strings(keys) + ckpt.pack_strings(values)
             head = pack(layout, CkptRequest.STORE_SECTIONS, layout.size + len(body), self._number, len(keys))
             self._with("store", head + body, keys, tuple(map(self.recorder.intern, values)))
-            self._calls += len(keys)  # `_overwrites` uses these call numbers
+            self._calls += len(keys)  # `_parts` uses these call numbers
+
+    def want_clear(self, sections: str) -> None:
+        """Delete several sections with one request, as `Mapping.clear` does."""
+        layout, keys = ckpt.CKPT_SECTIONS_REQUEST, tuple(sections.encode().split(b","))
+        body = ckpt.pack_strings(keys)
+        head = pack(layout, CkptRequest.DELETE_SECTIONS, layout.size + len(body), self._number, len(keys))
+        self._with("clear", head + body, keys)
+        self._calls += len(keys)
+
+    def want_first(self) -> None:
+        """Ask for the id of the oldest section, as `Mapping.popitem` does."""
+        self._with("first", self._plain(CkptRequest.FIRST_SECTION))
 
     def want_read(self, section: str) -> None:
         """Read a whole section."""
@@ -292,17 +308,17 @@ class CkptProgram(Caller):
     def on_request_read(self, pending: Pending) -> None:
         """Record the call, and each section of a batch."""
         super().on_request_read(pending)
-        for overwrite in _overwrites(pending):
-            super().on_request_read(overwrite)
+        for part in _parts(pending):
+            super().on_request_read(part)
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
         """Record an answer, read what a report names, and remember a failed open."""
         super().answered(pending, error, answer)
-        for place, overwrite in enumerate(_overwrites(pending)):
-            # The response gives no reason for a section that was not stored. The library would repeat it.
-            is_stored = error == CsError.OK and answer[RESPONSE_HEADER.size + place]
+        for place, part in enumerate(_parts(pending)):
+            # The response gives no reason for a section that has failed. The library would repeat it.
+            is_done = error == CsError.OK and answer[RESPONSE_HEADER.size + place]
             failure = CsError.TIMEOUT if error == CsError.TIMEOUT else CsError.TRY_AGAIN
-            super().answered(overwrite, CsError.OK if is_stored else failure, b"")
+            super().answered(part, CsError.OK if is_done else failure, b"")
         if pending.what == "read pinned" or (pending.what == "pin" and error == CsError.OK):
             self._continue_download(pending, error, answer)
         if pending.what == "follow" and error == CsError.OK:
@@ -318,23 +334,29 @@ class CkptProgram(Caller):
                 self._name = ""
 
     def result(self, pending: Pending, error: int, answer: bytes) -> tuple[Any, ...]:
-        """Return the section id for a create, the data for a read, and the ids or None for a report."""
+        """Return the id for a create or first, the data for a read, and the ids or None for a report."""
         if error == CsError.OK and pending.what == "changes":
             _, keys = ckpt.unpack_changes(answer)
             return (None if keys is None else tuple(keys),)
         if error == CsError.OK and pending.what == "create":
             return (answer[ckpt.CKPT_SECTION_CREATE_RESPONSE.size :],)
+        if error == CsError.OK and pending.what == "first":
+            return (answer[RESPONSE_HEADER.size :],)
         if error == CsError.OK and pending.what in ("read", "look up", "copy"):
             return (answer[ckpt.CKPT_READ_RESPONSE.size + ckpt.CKPT_READ_RESULT.size :],)
         return ()
 
 
-def _overwrites(pending: Pending) -> Iterator[Pending]:
-    """If the call is a batch, yield the overwrite as which each of its sections is recorded."""
+def _parts(pending: Pending) -> Iterator[Pending]:
+    """If the call is a batch, yield the overwrite or delete as which each of its sections is recorded."""
     if pending.what == "store":
         handle, name, keys, messages = pending.about.about
         for number, (key, message) in enumerate(zip(keys, messages, strict=True), pending.about.number + 1):
             yield Pending("overwrite", b"", Call(number, (handle, name, key, message)))
+    elif pending.what == "clear":
+        handle, name, keys = pending.about.about
+        for number, key in enumerate(keys, pending.about.number + 1):
+            yield Pending("delete", b"", Call(number, (handle, name, key)))
 
 
 def _nanoseconds(time: str) -> int:

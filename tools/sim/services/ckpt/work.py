@@ -66,7 +66,8 @@ def draw_same_checkpoints(draw: random.Random, nodes: Sequence[int], times: Time
             if draw.random() < 0.7:
                 steps += [worker.step("ckpt.close", at=at), worker.step("ckpt.open", "one", "end", at=at)]
                 steps += [worker.step("ckpt.create", section, 20, "end", at=at) for section in SECTIONS]
-    return steps + _draw_long_calls(random.Random(repr(steps[-1:])), nodes, times, 5501)
+    steps += _draw_long_calls(random.Random(repr(steps[-1:])), nodes, times, 5501)
+    return steps + _draw_dictionary(random.Random(repr(steps[-1:])), nodes, times, 5601)
 
 
 def draw_durable_checkpoints(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:
@@ -89,7 +90,27 @@ def draw_durable_checkpoints(draw: random.Random, nodes: Sequence[int], times: T
                 case _:
                     steps.append(worker.step("ckpt.read", section))
     steps += _draw_followers(random.Random(repr(steps[:1])), nodes, times)
-    return steps + _draw_long_calls(random.Random(repr(steps[-1:])), nodes, times, 6801)
+    steps += _draw_long_calls(random.Random(repr(steps[-1:])), nodes, times, 6801)
+    return steps + _draw_dictionary(random.Random(repr(steps[-1:])), nodes, times, 6851)
+
+
+def _draw_dictionary(draw: random.Random, nodes: Sequence[int], times: Times, first_pid: int) -> list[Step]:
+    """Return the steps of two clients that use the requests of a dictionary on one checkpoint."""
+    steps: list[Step] = []
+    for pid in first_pid, first_pid + 1:
+        begin = round(draw.uniform(0.02, 0.6) * times.end, 4)
+        worker = Worker(draw, str(draw.choice(nodes)), str(pid), times, begin, True)
+        steps.append(worker.step("use", "ckpt", at=begin))
+        steps.append(worker.step("ckpt.open", "dictionary", "end", at=begin))
+        for _ in range(draw.randint(2, 5)):
+            at = worker.at()
+            sections = ",".join(draw.sample(SECTIONS, draw.choice((1, 1, 2, 3))))
+            if draw.random() < 0.6:
+                steps.append(worker.step("ckpt.store", sections, draw.choice((1, 3)), 20, at=at))
+            else:
+                steps.append(worker.step("ckpt.clear", sections, at=at))
+            steps.append(worker.step("ckpt.first", at=at))
+    return steps
 
 
 def _draw_long_calls(draw: random.Random, nodes: Sequence[int], times: Times, first_pid: int) -> list[Step]:

@@ -80,6 +80,13 @@ class Writes:
             f" {write.call.until:.6f}, and {len(others)} other changes since"
         )
 
+    def may_exist_after(self, deletion: Call, at: float) -> bool:
+        """Return True if another call may have created a deleted section again by time `at`."""
+        return any(
+            other.data is not None and other.call.called.at <= at and other.call.until >= deletion.called.at
+            for other in self._by_section[deletion.about[1], deletion.about[2]]
+        )
+
 
 def _writes(history: History, program: ClientHistory) -> Iterator[Write]:
     for call in program.calls.values():
