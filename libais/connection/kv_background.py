@@ -59,6 +59,9 @@ class Dispatcher:
         """The numbers of the calls that tasks are making."""
         self._answered: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
         """The tasks that the reading thread wakes after its current run of answers."""
+        self.progress: Answer | None = None
+        """The last answer to a progress request.  The watches that were confirmed before it have had all
+        events up to its revision."""
         start_thread("libais.kv.answers", self._read)
 
     def submit(self, request: Request, receiver: Receiver) -> int:
@@ -169,10 +172,6 @@ def _resume(futures: list[asyncio.Future[None]]) -> None:
             woken.set_result(None)
 
 
-OnProgress = Callable[[Dispatcher, int], None]
-"""Gets a revision up to which the watches on this dispatcher have had all their events."""
-
-
 class Member(Protocol):
     """A watch or a lease."""
 
@@ -192,7 +191,10 @@ class Background:
         self.link: Link[Pipeline, Dispatcher] = Link(session, CompactPipeline, Dispatcher)
         self.link.user = weakref.ref(self)  # its thread keeps this object while there are members
         self.unsent: Queues = {}
-        self._members: dict[Member, OnProgress | None] = {}
+        self._members: dict[Member, bool] = {}
+        """Whether each needs progress requests."""
+        self._awake: dict[Member, None] = {}
+        """The members that get ticks.  A program may have thousands of watches that need none."""
         self._changing = threading.Lock()
         self._thread: object | None = None
         """Identifies the thread that calls the members.  Another one, whose start was interrupted, exits."""
@@ -209,18 +211,29 @@ class Background:
         """True if the connection is closed, and in a forked child."""
         return self.session.closed or self.is_inherited
 
-    def add(self, member: Member, on_progress: OnProgress | None = None) -> None:
+    def add(self, member: Member, *, needs_progress: bool = False) -> None:
         """Call a member from now on."""
         with self._changing:
             if self._thread is None:
                 thread = object()
                 start_thread("libais.kv.timers", self._run, thread)
                 self._thread = thread
-            self._members[member] = on_progress
+            self._members[member] = needs_progress
+            self.wake(member)
 
     def remove(self, member: Member) -> None:
         """Stop calling a member."""
         self._members.pop(member, None)
+        self.rest(member)
+
+    def rest(self, member: Member) -> None:
+        """Give a member no ticks until `wake`."""
+        self._awake.pop(member, None)
+
+    def wake(self, member: Member) -> None:
+        """Give a member ticks again, unless it has been removed."""
+        if member in self._members:
+            self._awake[member] = None
 
     def _run(self, thread: object) -> None:
         while True:
@@ -239,7 +252,9 @@ class Background:
                     member.on_refused()
             except CsException:
                 pass  # the next tick tries again
-            for member in list(self._members):
+            for member in list(self._awake):
+                if member not in self._members:  # its removal was interrupted, or has overtaken `wake`
+                    continue
                 with contextlib.suppress(CsException):  # the next tick tries again
                     member.tick(dispatcher)
             if dispatcher is not None and time.monotonic() >= self._progress_at:
@@ -258,5 +273,4 @@ class Background:
             self._progress_at = 0.0
             return
         self._progress_at = time.monotonic() + PROGRESS_INTERVAL
-        for on_progress in filter(None, list(self._members.values())):
-            on_progress(dispatcher, answer.header.revision)
+        dispatcher.progress = answer

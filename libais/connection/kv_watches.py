@@ -56,6 +56,8 @@ class Watch(Source[Event]):
         self._call: tuple[Dispatcher, int] | None = None
         self._is_confirmed = False
         """True while the daemon sends the events for `_call`."""
+        self._earlier_progress: Answer | None = None
+        """The dispatcher's progress at the time of the confirmation, which says nothing about this watch."""
         self._failure: Failure | None = None
         """Why the watch has ended permanently."""
         self._interruption: Failure | None = None
@@ -70,7 +72,7 @@ class Watch(Source[Event]):
             dispatcher = self._background.link.call(what, lambda opened: opened, timeout)
             with contextlib.suppress(TryAgainError, LibraryError):  # the next tick tries again
                 self.tick(dispatcher)
-            self._background.add(self, self._on_progress)
+            self._background.add(self, needs_progress=True)
             self._signal.wait(lambda: bool(self._cluster) or self._has_news(), end)
             if self._cluster:
                 return self
@@ -117,6 +119,7 @@ class Watch(Source[Event]):
         """The program has got all events up to this revision.  A new watch can begin with the next one."""
         refuse_if_interrupting()
         with self._lock:
+            self._note_progress()
             return (self._unread[0].entry.mod_revision if self._unread else self._next) - 1
 
     def get(self, timeout: float | None = None) -> Event:
@@ -184,10 +187,12 @@ class Watch(Source[Event]):
 
     def tick(self, dispatcher: Dispatcher | None) -> None:
         """Begin again behind the last revision, if the watch is interrupted and has room."""
-        if dispatcher is None or self._call is not None:
+        if dispatcher is None:
             return
         with self._lock:
-            if not (self._is_closed or self._is_refused or self._failure or self._is_fuller_than(0.5)):
+            if self._call is not None:
+                self._background.rest(self)
+            elif not (self._is_closed or self._is_refused or self._failure or self._is_fuller_than(0.5)):
                 request = self._request._replace(revision=self._next)
                 receiver = functools.partial(self._on_answer, dispatcher)
                 self._call = dispatcher, dispatcher.submit(request, receiver)
@@ -204,8 +209,20 @@ class Watch(Source[Event]):
         has_too_many = len(self._unread) > share * KV_WATCH_EVENTS_MAX
         return has_too_many or self._unread_bytes > share * KV_WATCH_BYTES_MAX
 
+    def _note_progress(self) -> None:
+        if self._is_confirmed and self._call is not None:
+            progress = self._call[0].progress
+            if progress is not None and progress is not self._earlier_progress:
+                self._next = max(self._next, progress.header.revision + 1)
+
+    def _forget_call(self) -> None:
+        self._note_progress()
+        self._background.wake(self)
+        self._call, self._is_confirmed = None, False
+
     def _stop(self) -> None:
-        call, self._call, self._is_confirmed = self._call, None, False
+        call = self._call
+        self._forget_call()
         if call is not None:
             call[0].cancel(call[1])
 
@@ -224,21 +241,22 @@ class Watch(Source[Event]):
                     dispatcher.cancel(answer.call)
                 return
             if answer is None:
-                self._call, self._is_confirmed = None, False
+                self._forget_call()
             elif isinstance(answer.result, kv.Changes):
                 self._on_events(answer.result.events)
             elif isinstance(answer.result, Failure):
                 self._on_failure(answer.result)
             else:
-                self._on_confirmed(answer.header)
+                self._on_confirmed(dispatcher, answer.header)
         self._signal.notify()
 
-    def _on_confirmed(self, header: kv.Header) -> None:
+    def _on_confirmed(self, dispatcher: Dispatcher, header: kv.Header) -> None:
         if self._cluster not in (0, header.cluster):  # the revisions of another store mean nothing here
             self._stop()
             self._end(Failure(Error.COMPACTED, header.revision))
             return
         self._next = self._next or header.revision + 1
+        self._earlier_progress = dispatcher.progress
         self._cluster, self._is_confirmed = header.cluster, True
 
     def _on_events(self, events: Sequence[Event]) -> None:
@@ -249,12 +267,8 @@ class Watch(Source[Event]):
             self._stop()
 
     def _on_failure(self, failure: Failure) -> None:
-        self._call, self._is_confirmed, self._interruption = None, False, failure
+        self._forget_call()
+        self._interruption = failure
         is_refused = failure.error is Error.UNSUPPORTED and not self._cluster
         if is_refused or failure.error in (Error.COMPACTED, Error.TOO_LARGE):
             self._end(failure)
-
-    def _on_progress(self, dispatcher: Dispatcher, revision: int) -> None:
-        with self._lock:
-            if self._is_confirmed and self._runs_on(dispatcher):
-                self._next = max(self._next, revision + 1)

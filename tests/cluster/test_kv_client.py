@@ -172,6 +172,17 @@ def test_a_watch_that_is_not_read_pauses_and_loses_nothing(store, monkeypatch):
             too_slow.get(TIMEOUT)
 
 
+def test_quiet_watch_gets_no_ticks_and_still_follows_the_revision(store):
+    with store.watch("quiet/", prefix=True) as watch:
+        wait_until(lambda: not store._background._awake, TIMEOUT, "the watch rests")
+        first = store.put("other", "1")
+        store.put("other", "2")
+        wait_until(lambda: watch.revision == first + 1, TIMEOUT, "the watch has made progress")
+        with store.watch("other", revision=first) as late:
+            assert late.revision == first - 1
+            assert changes(late, 2) == [(b"other", b"1"), (b"other", b"2")]
+
+
 def test_leases(node, store):
     losses = queue.Queue()
     with connect(node, on_lost=losses.put) as cluster:

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, TypeAlias
 from aisexec.services.data.kv.answers import Answers
 from aisexec.services.data.kv.bulk_events import BulkEvents, within
 from aisexec.services.data.kv.deliveries import Delivery, Run, Watcher
+from aisexec.services.data.kv.range_index import RangeIndex
 from aisexec_ipc.kv import TO_THE_END, Answer, Event, Failure, Header, Watch
 
 SELECTED_AT_ONCE: Final = 16
@@ -55,13 +56,15 @@ _Groups: TypeAlias = dict[int, _Group]
 
 
 class Watches:
-    """Finds the watches of each event. That costs the same however many watches a client has on a range."""
+    """Finds the watches of each event. Those on other keys or prefixes add nothing to the cost of that."""
 
     def __init__(self, answers: Answers) -> None:
         self._answers = answers
         self._groups: dict[Caller, _Group] = {}
         self._of_keys: dict[bytes, _Groups] = {}
         self._of_ranges: dict[tuple[bytes, bytes], _Groups] = {}
+        self._index = RangeIndex()
+        """Invariant: it has the ranges of `_of_ranges`."""
 
     def __len__(self) -> int:
         return len(self._groups)
@@ -70,6 +73,8 @@ class Watches:
         """Start a watch at the committed `header`, with the events that it has asked for until then."""
         self.cancel(caller)
         if watch.end:
+            if (watch.key, watch.end) not in self._of_ranges:
+                self._index.add((watch.key, watch.end))
             groups = self._of_ranges.setdefault((watch.key, watch.end), {})
         else:
             groups = self._of_keys.setdefault(watch.key, {})
@@ -96,6 +101,7 @@ class Watches:
             del groups[caller.client]
             if not groups and group.end:
                 del self._of_ranges[group.key, group.end]
+                self._index.remove((group.key, group.end))
             elif not groups:
                 del self._of_keys[group.key]
         return watcher
@@ -146,7 +152,7 @@ class Watches:
         order = sorted(range(len(events)), key=lambda place: events[place].entry.key)
         keys = [events[place].entry.key for place in order]
         shared: dict[range, Run] = {}
-        for (key, end), groups in self._of_ranges.items():
+        for key, end in self._index.candidates(keys):
             if key <= keys[-1] and (end > keys[0] or end == TO_THE_END):
                 stop = len(keys) if end == TO_THE_END else bisect_left(keys, end)
                 ranks = range(bisect_left(keys, key), stop)
@@ -155,7 +161,7 @@ class Watches:
                 if ranks not in shared:
                     run = partial(_select, events, order, ranks)
                     shared[ranks] = run if len(ranks) > SELECTED_AT_ONCE else run().copy
-                yield groups, shared[ranks]
+                yield self._of_ranges[key, end], shared[ranks]
 
 
 def _select(events: Sequence[Event], order: Sequence[int], ranks: Iterable[int]) -> list[Event]:
