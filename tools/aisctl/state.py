@@ -169,10 +169,13 @@ def restore(file: str) -> None:
     Restore the same backup on all nodes before you start any of them. The key-value store gets a new
     cluster id, and a revision that is ahead of all earlier ones.
     """
-    with _reporting_failures():
-        found = stored.summary(stored.items(stored.read_backup(file)))
+
+    def confirm(items: list[stored.Item]) -> None:
+        found = stored.summary(items)
         output.confirm(f"{file} has {found}, and replaces this node's administrative settings. Restore it?")
-        items = stored.restore(file)
+
+    with _reporting_failures():
+        items = stored.restore(file, confirm)
     output.result({"file": file, "items": _summaries(items)}, stored.restore_summary(items))
 
 

@@ -368,10 +368,14 @@ def _write(path: str, parts: Iterator[bytes]) -> None:
         raise
 
 
-def restore(path: str) -> list[Item]:
-    """Restore a backup on this node, and return its items. Raises Failure, StateError or LockError."""
+def restore(path: str, confirm: Callable[[list[Item]], None] = lambda _: None) -> list[Item]:
+    """Restore a backup on this node, and return its items. Raises Failure, StateError or LockError.
+
+    confirm: gets the items before anything changes, and raises an exception to prevent that.
+    """
     entries = read_backup(path)
     restored = items(entries)
+    confirm(restored)
     replicated = _replicated_services()
     state_dir = enter_state_directory(state_directory())
     lock = NodeLock(state_dir)

@@ -128,6 +128,18 @@ def test_a_restore_advances_the_store_even_with_a_wrong_clock(tmp_path, monkeypa
     assert items(stored.read(None)) == items(before)
 
 
+def test_a_restore_that_is_not_confirmed_changes_nothing(tmp_path, monkeypatch):
+    file = backup_with_a_store(tmp_path / "backup")
+    monkeypatch.setattr(stored, "state_directory", lambda: str(tmp_path))
+
+    def decline(found):
+        raise stored.Failure(stored.summary(found))
+
+    with pytest.raises(stored.Failure, match="1 queues and 1 keys"):
+        stored.restore(file, decline)
+    assert [one.name for one in tmp_path.iterdir()] == ["backup"]
+
+
 @pytest.mark.parametrize("head", [b"short", b"\3" + bytes(records.HEAD.size)], ids=["short", "newer"])
 def test_an_unreadable_store_is_not_restored(tmp_path, monkeypatch, capsys, head):
     file = backup_with_a_store(tmp_path / "backup", head)
