@@ -6,7 +6,7 @@ import json
 import os
 import sys
 from base64 import b64encode
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -15,8 +15,9 @@ import click
 import libais
 from aisexec_ipc import kv as wire
 from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl._escape import one_line
 from aisexec_tools.aisctl.ranges import InRange
-from aisexec_tools.common.health import with_durable_fault
+from aisexec_tools.common.tables import aligned_columns
 from libais import kv
 from libais.errors import AccessError, CsException, LibraryError, TimedOutError, TryAgainError
 
@@ -50,14 +51,20 @@ revision_option = click.option(
 )
 
 
+def _explained(error: CsException) -> str:
+    from aisexec_tools.common.health import with_durable_fault  # imported late, because it slows the start
+
+    return with_durable_fault(str(error))
+
+
 @contextmanager
 def _reporting_failures() -> Iterator[None]:
     try:
         yield
     except kv.OutcomeUnknownError as error:
-        raise output.CommandError(with_durable_fault(str(error)), details={"outcome_unknown": True}) from None
+        raise output.CommandError(_explained(error), details={"outcome_unknown": True}) from None
     except (TryAgainError, TimedOutError) as error:
-        raise output.CommandError(with_durable_fault(str(error)), output.TEMPORARY) from None
+        raise output.CommandError(_explained(error), output.TEMPORARY) from None
     except (LibraryError, AccessError):
         raise
     except CsException as error:
@@ -69,11 +76,6 @@ def _connect() -> Iterator[kv.Handle]:
     store = kv.Handle(retry_for=CONNECT_TIMEOUT, connect_timeout=CALL_TIMEOUT)
     with store, _reporting_failures(), libais.timeout(CALL_TIMEOUT):
         yield store
-
-
-def _text(data: bytes) -> str:
-    """Return a key or a value as one line that a terminal does not interpret."""
-    return output.cell(data.decode("utf-8", "backslashreplace"))
 
 
 def _member(name: str, data: bytes) -> dict[str, str | None]:
@@ -94,6 +96,16 @@ def _entry(entry: kv.Entry, *, has_value: bool = True) -> dict[str, Any]:
         "version": entry.version,
         "lease": f"{entry.lease:x}" if entry.lease else None,
     }
+
+
+def _table(entries: Sequence[kv.Entry]) -> list[str]:
+    """Return the lines of a table, column by column, because a store may have 300,000 keys."""
+    keys = [one_line(one.key) for one in entries]
+    revisions = [str(one.mod_revision) for one in entries]
+    leases = [f"{one.lease:x}" if one.lease else "" for one in entries]
+    values = [one_line(one.value[:SHOWN_BYTES]) + "..." * (len(one.value) > SHOWN_BYTES) for one in entries]
+    columns = ["key", *keys], ["revision", *revisions], ["lease", *leases], ["value", *values]
+    return aligned_columns(columns, width=output.width)
 
 
 def _value(argument: str | None) -> bytes:
@@ -159,18 +171,9 @@ def list_(prefix: str, revision: int, limit: int, keys_only: bool) -> None:
         entries = [_entry(one, has_value=not keys_only) for one in found.entries]
         output.result({"revision": found.revision, "total": found.total, "entries": entries})
         return
-    if keys_only:
-        text = "\n".join(_text(one.key) for one in found.entries)
-    else:
-        rows = [
-            (
-                _text(one.key), str(one.mod_revision), f"{one.lease:x}" if one.lease else "",
-                _text(one.value[:SHOWN_BYTES]) + "..." * (len(one.value) > SHOWN_BYTES),
-            )
-            for one in found.entries
-        ]  # fmt: skip
-        text = output.table(("key", "revision", "lease", "value"), rows)
-    output.result(None, text)
+    if found.entries:
+        lines = [one_line(one.key) for one in found.entries] if keys_only else _table(found.entries)
+        print("\n".join(lines), flush=True)
     if not found.total:
         output.note("There are no such keys." if prefix else "The store is empty.")
     elif len(found.entries) < found.total:
@@ -262,7 +265,8 @@ def watch(key: str, prefix: bool, revision: int, count: int) -> None:
             if output.wants_json():
                 line = json.dumps({"type": kind, **_entry(entry, has_value=not event.is_deletion)})
             else:
-                line = f"{entry.mod_revision}\t{kind}\t{_text(entry.key)}\t{_text(entry.value)}".rstrip("\t")
+                fields = str(entry.mod_revision), kind, one_line(entry.key), one_line(entry.value)
+                line = "\t".join(fields).rstrip("\t")
             print(line, flush=True)
             if number == count:
                 return

@@ -1,30 +1,42 @@
-"""`aisctl lock`: cluster-wide locks."""
+"""`aisctl lock`: cluster-wide locks.
+
+Scripts start `lock run` often, so the other commands import for themselves what only they need.
+"""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 import click
 
 from aisexec_tools.aisctl import output
-from aisexec_tools.aisctl.entities import complete_node, find_node, require_quorum
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.ranges import Seconds
-from aisexec_tools.aisctl.status import advice_lines
-from aisexec_tools.common.health import HealthUnavailable, Problem, read_health
 from aisexec_tools.common.lck_exec import CONNECT_TIMEOUT, Job, JobError, run_job
 from aisexec_tools.common.lck_list import print_locks, state_of
 from libais import lck
 from libais._common.sa_types import decode
 from libais.errors import AccessError, NotExistError
 
+if TYPE_CHECKING:
+    from aisexec_tools.common.health import Problem
+
 
 def _connect() -> lck.Handle:
     return lck.Handle(retry_for=CONNECT_TIMEOUT)
 
 
+def _complete_node(context: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
+    from aisexec_tools.aisctl.entities import complete_node
+
+    return complete_node(context, parameter, begun)
+
+
 def _problems() -> tuple[Problem, ...]:
+    from aisexec_tools.common.health import HealthUnavailable, read_health
+
     try:
         return read_health(services=False).lock_problems
     except HealthUnavailable:  # the list itself may still be available to this user
@@ -35,6 +47,8 @@ def _problems() -> tuple[Problem, ...]:
 @output.json_option
 def list_() -> None:
     """List the holders and waiters of all locks, and say so if locks wait for an absent node."""
+    from aisexec_tools.aisctl.status import advice_lines
+
     problems = _problems()
     with _connect() as locks:
         if not output.wants_json():
@@ -96,12 +110,14 @@ def run(name: str, command: Sequence[str], no_wait: bool, timeout: float | None,
 
 @click.command()
 @click.argument("name")
-@click.argument("node", shell_complete=complete_node)
+@click.argument("node", shell_complete=_complete_node)
 @click.argument("pid", type=click.IntRange(1, 2**31 - 1))
 @output.yes_option
 @output.json_option
 def release(name: str, node: str, pid: int) -> None:
     """Take a lock away from a hung process, and notify the process. This can lose data."""
+    from aisexec_tools.aisctl.entities import find_node, require_quorum
+
     found = find_node(node)
     holder = f"process {pid} on {found.name}"
     output.confirm(f"If {holder} continues to work, it can corrupt what {name!r} protects. Release the lock?")

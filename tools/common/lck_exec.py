@@ -7,12 +7,14 @@ import os
 import shutil
 import sys
 from collections.abc import Callable, Sequence
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from aisexec_tools.common.lck_job import JobRecord, RecordError
 from aisexec_tools.common.lck_run import Command, GuardKilledError, LostError, forwarding_signals
 from libais import lck
 from libais.errors import TryAgainError
+
+if TYPE_CHECKING:
+    from aisexec_tools.common.lck_job import JobRecord
 
 FAILED, TAKEN, NOT_FOUND, NOT_EXECUTABLE = 1, 75, 127, 126
 """Exit statuses. 75 is EX_TEMPFAIL from sysexits.h; 126 and 127 are as in a shell."""
@@ -52,14 +54,17 @@ class JobError(Exception):
 
 def run_job(locks: lck.Handle, job: Job, warn: Callable[[str], object]) -> int:
     """Run the job's command under its lock, and return its status as a shell would. Raise JobError."""
+    if not job.is_for_one:
+        return _run_job(locks, job, None, warn)
+    from aisexec_tools.common.lck_job import JobRecord, RecordError  # imported late, because that is slow
+
     try:
-        return _run_job(locks, job, warn)
+        return _run_job(locks, job, JobRecord(job.name, job.command[0]), warn)
     except RecordError as error:
         raise JobError(f"{job.command[0]} was not run: {error}") from None
 
 
-def _run_job(locks: lck.Handle, job: Job, warn: Callable[[str], object]) -> int:
-    done = JobRecord(job.name, job.command[0]) if job.is_for_one else None
+def _run_job(locks: lck.Handle, job: Job, done: JobRecord | None, warn: Callable[[str], object]) -> int:
     # A node that cannot read the record waits here, where it keeps no other node from taking the lock.
     if done is not None and done.ran_elsewhere():
         raise _ran_elsewhere(job)

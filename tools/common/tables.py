@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Sequence
+from itertools import repeat
 
 from libais._common.sa_types import decode
 
@@ -15,14 +16,14 @@ def shown(name: bytes) -> str:
 
 def plain(text: str) -> str:
     """Escape what a terminal would interpret. Line feeds and tabs stay."""
-    if text.isprintable():
+    if text.replace("\n", "").replace("\t", "").isprintable():
         return text
     return "".join(one if one.isprintable() or one in "\n\t" else ascii(one)[1:-1] for one in text)
 
 
 def cell(text: str) -> str:
     """Escape what a terminal would interpret, and keep the text on one line."""
-    return plain(text).replace("\n", "\\n").replace("\t", "\\t")
+    return text if text.isprintable() else plain(text).replace("\n", "\\n").replace("\t", "\\t")
 
 
 def aligned(
@@ -33,12 +34,26 @@ def aligned(
     width: Callable[[str], int] = len,
 ) -> list[str]:
     """Return the lines of a table. `right` names the right-aligned columns, and `width` measures a cell."""
-    columns = []
-    for column in zip(head, *rows, strict=True):
-        room = max(map(width, column))
+    return aligned_columns(list(zip(head, *rows, strict=True)), right=right, width=width)
+
+
+def aligned_columns(
+    columns: Sequence[Sequence[str]], *, right: Container[str] = (), width: Callable[[str], int] = len
+) -> list[str]:
+    """Do as `aligned` does, for columns that begin with their heads."""
+    padded: list[Iterable[str]] = []
+    for column in columns:
         pad = str.rjust if column[0] in right else str.ljust
-        columns.append([pad(text, room + len(text) - width(text)) for text in column])
-    return ["  ".join(row).rstrip() for row in zip(*columns, strict=True)]
+        if len(padded) == len(columns) - 1 and pad is str.ljust:
+            padded.append(column)  # no line ends with spaces
+        elif all(map(str.isascii, column)):
+            padded.append(map(pad, column, repeat(max(map(len, column)))))
+        else:
+            widths = list(map(width, column))
+            room = max(widths)
+            lengths = [room + len(text) - cells for text, cells in zip(column, widths, strict=True)]
+            padded.append(map(pad, column, lengths))
+    return list(map(str.rstrip, map("  ".join, zip(*padded, strict=True))))
 
 
 def print_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> None:

@@ -88,6 +88,13 @@ def test_status_imports_neither_the_configuration_nor_rich():
     assert not re.findall(r"\b(?:rich|gevent|aisexec\.(?:config|services|sim))\b", loaded.stdout)
 
 
+@pytest.mark.parametrize("module", ["lock", "kv"])
+def test_commands_of_scripts_import_neither_failover_nor_asyncio(module):
+    code = f"import sys, aisexec_tools.aisctl.main, aisexec_tools.aisctl.{module}; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True)
+    assert not re.findall(r"\b(?:asyncio|libais\.amf_admin|libais\.ckpt)\b", loaded)
+
+
 def show(monkeypatch, *services):
     health = ClusterHealth("demo", "alpha", True, NODES, services)
     monkeypatch.setattr(status, "read_health", lambda: health)
@@ -164,7 +171,7 @@ def test_confirmation(monkeypatch, tmp_path, typed, flags, expected):
     from aisexec_tools.common import stored
 
     restored = []
-    monkeypatch.setattr(stored, "restore", lambda path: restored.append(path) or [])
+    monkeypatch.setattr(stored, "restore", lambda path, confirm: confirm([]) or restored.append(path) or [])
     keyboard = io.StringIO("y\n" if typed is None else typed)
     monkeypatch.setattr(keyboard, "isatty", lambda: typed is not None)
     monkeypatch.setattr(sys, "stdin", keyboard)
