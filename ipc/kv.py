@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any, Final, TypeAlias
@@ -38,6 +39,8 @@ RESERVED_LEASES: Final = 1000
 """The reserve comes on top of KEYS_MAX, STORE_BYTES_MAX and LEASES_MAX. The right `data` cannot use it."""
 TTL_MIN: Final = 2
 TTL_MAX: Final = 9_000_000_000
+LEASE_SERIAL_BITS: Final = 32
+"""The low bits of an id, in which the successive leases of one key differ. See `own_lease`."""
 WATCHES_MAX: Final = 10_000
 """The watches of all clients of one node."""
 RESERVED_WATCHES: Final = 2000
@@ -85,6 +88,8 @@ class Error(IntEnum):
     """The cluster has no quorum provider."""
     TOO_LARGE_FOR_MEMBER = 18
     """No supported daemon sends this. The value remains for programs that name it."""
+    TOO_MANY_LEASES = 19
+    """Only a PutWithTtl gets this. A Grant gets NO_SPACE instead."""
 
 
 class RefusedError(Exception):
@@ -192,6 +197,29 @@ class Txn(NamedTuple):
     failure: tuple[Operation, ...] = ()
 
 
+class PutWithTtl(NamedTuple):
+    """Grant the lease `put.lease`, write the key if all comparisons hold, and revoke the unused own lease.
+
+    That is the new lease if nothing is written, and else the replaced one if it has no other keys. The id
+    must come from `own_lease`. The result is that of `operation`. A daemon of 1.13.0, or a ring with one,
+    carries out only `operation`, which writes nothing because its lease is missing.
+    """
+
+    put: Put
+    ttl: int
+    compares: tuple[Compare, ...] = ()
+
+    @property
+    def lease(self) -> int:
+        """The id of the new lease."""
+        return self.put.lease
+
+    @property
+    def operation(self) -> Put | Txn:
+        """The write alone."""
+        return Txn(self.compares, (self.put,)) if self.compares else self.put
+
+
 class Compact(NamedTuple):
     """Drop the history before a revision."""
 
@@ -261,7 +289,7 @@ class Cancel(NamedTuple):
 
 Operation: TypeAlias = "Range | Put | Delete | Txn"
 LeaseRequest: TypeAlias = "Grant | Revoke | Renew | TimeToLive | ListLeases"
-Request: TypeAlias = "Operation | LeaseRequest | Compact | Advance | Status | Watch | Cancel"
+Request: TypeAlias = "Operation | PutWithTtl | LeaseRequest | Compact | Advance | Status | Watch | Cancel"
 
 # Results.
 
@@ -346,7 +374,7 @@ class Answer(NamedTuple):
     result: Result
 
 
-_WRITES: Final = Put, Delete, Compact, Advance, Grant, Revoke
+_WRITES: Final = Put, Delete, PutWithTtl, Compact, Advance, Grant, Revoke
 
 
 def may_write(request: Request) -> bool:
@@ -354,6 +382,20 @@ def may_write(request: Request) -> bool:
     if isinstance(request, Txn):
         return any(map(may_write, request.success + request.failure))
     return isinstance(request, _WRITES)
+
+
+def own_lease(key: bytes, serial: int) -> int:
+    """Return an id for a lease that only this key uses. It is positive, and begins with the key's checksum.
+
+    A later write with a ttl, from any program, recognises the lease by that checksum and revokes it.
+    """
+    assert 0 <= serial < 1 << LEASE_SERIAL_BITS
+    return (1 << 30 | zlib.crc32(key) >> 2) << LEASE_SERIAL_BITS | serial
+
+
+def is_own_lease(key: bytes, lease: int) -> bool:
+    """Return True if `own_lease` can have given this id for this key."""
+    return lease >> LEASE_SERIAL_BITS == own_lease(key, 0) >> LEASE_SERIAL_BITS
 
 
 def is_full(keys: int, size: int, leases: int) -> bool:

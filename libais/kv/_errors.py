@@ -68,6 +68,10 @@ _ERRORS: Final[dict[Error, tuple[type[CsException], str]]] = {
         f"the store is full ({kv.KEYS_MAX} keys, {kv.STORE_BYTES_MAX} bytes or {kv.LEASES_MAX} leases):"
         " delete some keys",
     ),
+    Error.TOO_MANY_LEASES: (
+        NoSpaceError,
+        f"the store has {kv.LEASES_MAX} leases, and each key with a ttl needs one: use shorter ttls",
+    ),
     Error.TOO_MANY_REQUESTS: (
         TryAgainError,
         f"this node has {kv.CALLS_MAX} unanswered calls or {kv.WATCHES_MAX} watches: try again later",
@@ -83,6 +87,8 @@ _ERRORS: Final[dict[Error, tuple[type[CsException], str]]] = {
 
 def describe(request: Request) -> str:
     """Return the name of a call for error messages."""
+    if isinstance(request, kv.PutWithTtl):
+        return describe(request.put)
     name = f"kv {type(request).__name__.lower()}"
     if isinstance(request, kv.Range | kv.Put | kv.Delete | kv.Watch):
         return f"{name} {repr(request.key[:SHOWN_KEY_BYTES])[1:]}"

@@ -1,8 +1,8 @@
-"""A write with a `ttl`: the calls that give a key a lease of its own.  This module does no I/O.
+"""A write with a `ttl`, which gives its key a lease of its own.  This module does no I/O.
 
 An overwritten key would leave its lease behind, and a key that is refreshed often would use up the store's
-leases.  The id of such a lease therefore begins with a checksum of its key.  Any later `put` with a `ttl`, in
-any program, recognises the lease by that and revokes it.
+leases.  So the write also revokes the lease that it replaces.  The store does all that in one call, unless
+some node runs 1.13.0.
 """
 
 from __future__ import annotations
@@ -10,23 +10,19 @@ from __future__ import annotations
 import contextlib
 import math
 import os
-import zlib
 from collections.abc import Awaitable, Callable, Generator
-from typing import Final, TypeAlias, TypeVar, cast
+from typing import TypeAlias, TypeVar, cast
 
 from aisexec_ipc import deadline, kv
 from aisexec_ipc.kv import Answer, Request
 from libais._common.timeouts import Countdown, not_seconds
 from libais.errors import CsException, NoSpaceError, with_builtin
-from libais.kv._errors import LeaseLostError, OutcomeUnknownError, describe
+from libais.kv._errors import LeaseLostError, OutcomeUnknownError, describe, error_of
 from libais.limits import ANSWER_MARGIN
 
 T = TypeVar("T")
 Steps: TypeAlias = Generator[tuple[Request, float | None], Answer, T]
 """Yields each request with its timeout, and receives its answer or its exception."""
-
-RANDOM_BITS: Final = 32
-"""The low bits of a lease's id, in which the successive leases of one key differ."""
 
 
 def whole_seconds(ttl: float) -> int:
@@ -38,11 +34,6 @@ def whole_seconds(ttl: float) -> int:
     if not is_valid:
         raise ValueError(f"the ttl is {ttl}; it must be above 0 and at most {kv.TTL_MAX} seconds")
     return math.ceil(ttl)
-
-
-def _mark(key: bytes) -> int:
-    """Return the high bits of the ids of a key's leases.  The ids are positive and fit into 63 bits."""
-    return 1 << 30 | zlib.crc32(key) >> 2
 
 
 def put_steps(put: kv.Put, ttl: float, timeout: float | None) -> Steps[int]:
@@ -66,17 +57,25 @@ def _write_steps(
     if put.lease:
         raise ValueError("pass either ttl or lease, not both: a key with a lease expires with that lease")
     seconds, countdown = whole_seconds(ttl), Countdown(timeout)
-    lease = _mark(put.key) << RANDOM_BITS | int.from_bytes(os.urandom(RANDOM_BITS // 8))
-    grant, put = kv.Grant(seconds, lease), put._replace(lease=lease, wants_previous=True)
+    lease = kv.own_lease(put.key, int.from_bytes(os.urandom(kv.LEASE_SERIAL_BITS // 8)))
+    write = kv.PutWithTtl(put._replace(lease=lease), seconds, compares)
+    with contextlib.suppress(LeaseLostError):  # the store has ignored the ttl, and so has written nothing
+        return (yield write, countdown.left)
+    return (yield from _steps_for_1_13_0(write, countdown))
+
+
+def _steps_for_1_13_0(write: kv.PutWithTtl, countdown: Countdown) -> Steps[Answer]:
+    """Have the effect of a PutWithTtl with several calls."""
+    lease, put = write.lease, write.put._replace(wants_previous=True)
+    grant = kv.Grant(write.ttl, lease)
     try:
         yield grant, countdown.left
     except NoSpaceError:
-        advice = f"the store has {kv.LEASES_MAX} leases, and each key with a ttl needs one: use shorter ttls"
-        raise with_builtin(NoSpaceError(describe(put), advice=advice)) from None
+        raise error_of(write, kv.Failure(kv.Error.TOO_MANY_LEASES)) from None
     except CsException as error:
         raise with_builtin(error, error.what.replace(describe(grant), describe(put))) from None
     try:
-        answer = yield (kv.Txn(compares, (put,)) if compares else put), countdown.left
+        answer = yield write._replace(put=put).operation, countdown.left
     except OutcomeUnknownError:
         raise  # a revocation would delete the key if it has been written
     except LeaseLostError:
@@ -93,7 +92,7 @@ def _write_steps(
         result = result.results[0]
     assert isinstance(result, kv.Found)
     for previous in result.entries:
-        if previous.lease >> RANDOM_BITS == _mark(put.key):
+        if kv.is_own_lease(put.key, previous.lease):
             yield from _revoke_if_unused(previous.lease)
     return answer
 

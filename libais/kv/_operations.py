@@ -90,11 +90,11 @@ def is_change(request: Request) -> bool:
 def needs_lock(request: Request) -> bool:
     """Return False for a change that is sent once even though its caller has lost a lock.
 
-    The store decides a transaction with a condition.  With a ttl, that needs a lease with a chosen id first.
+    The store decides a write with a condition.  With a ttl, 1.13.0 first needs a lease with a chosen id.
     """
     if isinstance(request, kv.Grant):
         return not request.lease
-    return not (isinstance(request, kv.Txn) and request.compares)
+    return not (isinstance(request, kv.Txn | kv.PutWithTtl) and request.compares)
 
 
 def found(answer: Answer) -> Found:

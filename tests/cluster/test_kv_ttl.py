@@ -61,6 +61,18 @@ def test_refreshed_key_keeps_one_lease(store):
     assert store.call(wire.TimeToLive(entry.lease)).result.granted == LONG + 1
 
 
+def test_each_write_is_one_call_and_keeps_its_place(store):
+    async def write():
+        await asyncio.gather(store.aput("k", "first", ttl=LONG), store.aput("k", "last"))
+
+    before = store.call(wire.Status()).result.writes
+    store.put("k", "old", ttl=LONG)
+    assert store.compare_and_swap("k", "old", "new", ttl=LONG)
+    asyncio.run(write())
+    assert store.call(wire.Status()).result.writes == before + 4
+    assert store.get("k").value == b"last"
+
+
 def test_lease_that_is_not_only_the_keys_own_stays(store):
     with store.lease(LONG) as lease:
         store.put("k", "1", lease=lease)

@@ -14,11 +14,15 @@ pytestmark = pytest.mark.tier("ci")
 
 PROGRAM = """
 import libais
+from aisexec_ipc.kv import ListLeases
 from libais import ckpt, msg
 
 with libais.connect() as cluster:
     with cluster.lock("total"):
-        cluster.kv.put("total", "1", ttl=60)
+        cluster.kv.put("total", "0", ttl=60)
+        assert cluster.kv.compare_and_swap("total", "0", "1", ttl=60)
+        assert not cluster.kv.compare_and_swap("total", "0", "2", ttl=60)
+        assert cluster.kv.call(ListLeases()).result.leases == (cluster.kv.get("total").lease,)
         cluster.settings("settings")["colour"] = b"red"
         cluster.settings("cache", durable=False)["colour"] = b"blue"
     print(cluster.kv.get("total").value, cluster.settings("settings")["colour"])

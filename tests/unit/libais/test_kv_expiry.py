@@ -1,4 +1,4 @@
-"""What `put` with a `ttl` does when one of its calls fails."""
+"""What `put` with a `ttl` does on a store of 1.13.0 when one of its calls fails."""
 
 from __future__ import annotations
 
@@ -21,6 +21,8 @@ class Store(Operations):
             raise self.error
         result = kv.Done()
         match request:
+            case kv.PutWithTtl():
+                raise LeaseLostError("put")
             case kv.Grant(_, lease):
                 self.leases.add(lease)
             case kv.Revoke(lease):

@@ -20,6 +20,7 @@ from aisexec_ipc.kv import (
     RESERVED_RENEWALS,
     Error,
     Grant,
+    PutWithTtl,
     RefusedError,
     Renew,
     Request,
@@ -28,6 +29,8 @@ from aisexec_ipc.kv import (
 
 RENEWAL_BYTES_MAX: Final = 64
 """A request may have unknown bytes at its end. A renewal that is longer than this cannot use the reserve."""
+
+_LEASE_CHANGES: Final = Grant, Revoke, PutWithTtl
 
 
 @dataclass(slots=True)
@@ -97,7 +100,7 @@ class Calls:
             is_full = self._requests + requests > CALLS_MAX or self._bytes + len(body) > CALL_BYTES_MAX
         if is_full:
             raise RefusedError(Error.TOO_MANY_REQUESTS)
-        if type(request) is Grant or type(request) is Revoke:
+        if isinstance(request, _LEASE_CHANGES):
             self._changing[request.lease] += 1
         deadline = self._context.now + CALL_TIMEOUT
         call = Call(self._serial + 1, caller, request, function, body, deadline, is_application, joined)
@@ -126,7 +129,7 @@ class Calls:
         request = call.request
         if type(request) is Renew:
             self.urgent.pop(call.serial, None)
-        elif type(request) is Grant or type(request) is Revoke:
+        elif isinstance(request, _LEASE_CHANGES):
             self._changing[request.lease] -= 1
             if not self._changing[request.lease]:
                 del self._changing[request.lease]

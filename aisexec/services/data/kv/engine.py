@@ -15,6 +15,7 @@ store serves only while durable state may change, and has no rule of its own for
     transfer, catch_up              give a new ring one store
     clients, calls, pipelines       this node's clients
     watches, deliveries, answers    what is sent to them
+    range_index                     the watched ranges that a key may be in
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from functools import partial
 from typing import ClassVar, Final, cast
 
 from aisexec.journal.recovery import Value
+from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.part_sender import PartSender
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Pipeline, Request, Service
@@ -40,7 +42,7 @@ from aisexec.services.data.kv.messages import EXPIRE, HAVE, HEAD, REVISION, SERI
 from aisexec.services.data.kv.replica import Outcome, Replica
 from aisexec.services.data.kv.sender import Sender
 from aisexec.services.data.kv.store import Stamp
-from aisexec.services.data.kv.transactions import LIMITS, RESERVE_LIMITS
+from aisexec.services.data.kv.transactions import LIMITS, RESERVE_LIMITS, Limits
 from aisexec.services.data.kv.transfer import Have, Receiver, choose_sender, parts_of
 from aisexec.services.data.kv.validation import validate
 from aisexec.services.data.kv.watches import Caller
@@ -57,11 +59,11 @@ from aisexec_ipc.kv_codec import (
     CALL_ID,
     CALL_PART,
     CALL_PART_ID,
-    LOCAL_CLIENT,
     TIMED_CALL,
     Reader,
     check_size,
     is_late,
+    read_call,
 )
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.calls import BadMessageError
@@ -158,7 +160,7 @@ class KeyValueSocket(Service):
             # a write could follow the read with which its client has checked it (promise kv-outcome).
             if is_late(high, low, self._machine_time()):
                 raise RefusedError(Error.TIMEOUT)
-            request = Reader(body).request()
+            request, _ = read_call(Reader(body))
             check_size(request, len(body))
             validate(request)
             if isinstance(request, kv.Cancel):
@@ -364,13 +366,23 @@ class KeyValue(KeyValueSocket):
             raise AnomalyError(f"invalid {function.name} of the key-value store: {error}") from None
 
     def _on_skipped_renewal(self, sender: int, body: bytes) -> None:
-        reader = Reader(body)
-        if isinstance(request := reader.request(), kv.Renew):
-            self.replica.origins.on_skipped(request.lease, self._origin(sender, reader))
+        request, is_local = read_call(Reader(body))
+        if isinstance(request, kv.Renew):
+            self.replica.origins.on_skipped(request.lease, self._origin(sender, is_local))
 
-    def _origin(self, sender: int, reader: Reader) -> int:
-        """Return the node on whose machine a client runs, or UNKNOWN. `reader` is behind its request."""
-        return sender if reader.rest() == LOCAL_CLIENT else UNKNOWN
+    def _origin(self, sender: int, is_local: bool) -> int:
+        """Return the node on whose machine a client runs, or UNKNOWN."""
+        return sender if is_local else UNKNOWN
+
+    def _agreed_request(self, reader: Reader, call: Call | None) -> tuple[kv.Request, bool]:
+        """Return a call's request as all members understand it, and whether its origin is its sender.
+
+        A node never sees itself powered off, so its own calls need no origin.
+        """
+        request, is_local = read_call(reader) if call is None else (call.request, False)
+        if type(request) is kv.PutWithTtl and self.context.protocol_level < LEVEL_2_0_0:
+            return request.operation, False
+        return request, is_local
 
     def _on_followed_work(self, function: Function, sender: int, reader: Reader, data: bytes) -> None:
         """Handle work whose positions follow from the messages, which nodes without the store also get.
@@ -418,8 +430,7 @@ class KeyValue(KeyValueSocket):
         limits = WRITE_LIMITS.get(function, LIMITS)
         if not self._has_store:
             if self._catch_up is not None and function is not Function.READ:
-                for one in unpack_puts(reader.rest()) if function in _PUTS else [reader.request()]:
-                    self._catch_up.keep(one, self._durable.view_number, limits)
+                self._keep(self._catch_up, function, reader, limits)
             return
         self._prepare()
         joined = None if call is None else call.joined
@@ -434,16 +445,25 @@ class KeyValue(KeyValueSocket):
             puts = unpack_puts(body) if joined is None else joined.requests
             self._hold(self.replica.put_each(puts, limits), call, len(body))
             return
-        request = reader.request() if call is None else call.request
+        request, is_local = self._agreed_request(reader, call)
         if isinstance(request, kv.Renew):
             outcome, size = self.replica.renew(request.lease), 0
         else:
             size = reader.at if call is None else len(call.body)
             outcome = self.replica.write(request, limits, has_client=call is not None)
         if type(result := outcome.result) is kv.Lease and result.ttl:
-            # A node never sees itself powered off, so its own calls need no origin.
-            self.replica.origins.on_applied(result.lease, UNKNOWN if call else self._origin(sender, reader))
+            self.replica.origins.on_applied(result.lease, self._origin(sender, is_local))
+        elif type(request) is kv.PutWithTtl and outcome.events:
+            self.replica.origins.on_applied(request.lease, self._origin(sender, is_local))
         self._hold(outcome, call, size)
+
+    def _keep(self, catch_up: CatchUp, function: Function, reader: Reader, limits: Limits) -> None:
+        if function in _PUTS:
+            for put in unpack_puts(reader.rest()):
+                catch_up.keep(put, self._durable.view_number, limits)
+        else:
+            request, _ = self._agreed_request(reader, None)
+            catch_up.keep(request, self._durable.view_number, limits)
 
     def _on_expire(self, lease: int, renewal: int) -> None:
         if self._is_serving and self._catch_up is not None:

@@ -155,7 +155,8 @@ class Store:
 
     def revoke(self, lease: int) -> None:
         """Delete a lease and its keys."""
-        self._note(self.entries.take_lease(lease, self.leases.pop(lease).keys), Selection(lease=lease))
+        if keys := self.leases.pop(lease).keys:
+            self._note(self.entries.take_lease(lease, keys), Selection(lease=lease))
 
     def _note(self, chunks: list[Chunk], selection: Selection) -> Deletions:
         deletions = Deletions(self.revision + 1, chunks)

@@ -21,6 +21,9 @@ def validate(request: Request) -> None:
         for branch in request.success, request.failure:
             if len(branch) > 1 or (branch and isinstance(branch[0], kv.Txn)):  # else nothing can overlap
                 _written_by(branch)
+    elif isinstance(request, kv.PutWithTtl):
+        validate(kv.Grant(request.ttl))
+        validate(request.operation)
     elif isinstance(request, kv.Watch) and max(len(request.key), len(request.end)) > kv.KEY_BYTES_MAX:
         raise RefusedError(Error.TOO_LARGE)
     elif isinstance(request, kv.Grant) and request.ttl > kv.TTL_MAX:

@@ -34,6 +34,8 @@ def work_of(store: Store, request: kv.Request) -> int:
                 more += store.count(compare.key, compare.end)
             for operation in success + failure:
                 more += work_of(store, operation)
+        case kv.PutWithTtl():
+            more = work_of(store, request.operation)
         case kv.Watch(revision=revision) if revision > 0:
             more = EVENT_WORK * store.history.count_since(revision)
         case kv.Revoke(lease) | kv.TimeToLive(lease, True) if lease in store.leases:

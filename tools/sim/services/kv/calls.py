@@ -45,6 +45,8 @@ class Call:
     """True if the client is known to run on the machine of `node`."""
     deadline: float = inf
     """The time at which a real client would report a timeout of this write. Later answers are recorded."""
+    ttl: int = 0
+    """The seconds of a PutWithTtl, of which `request` is the operation."""
 
     @property
     def ended(self) -> float:

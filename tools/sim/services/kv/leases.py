@@ -1,7 +1,8 @@
 """Checker: a lease lasts for its time after each renewal, ends when nobody renews it, and never returns.
 
 The lease of `kv.leader_key` may also end once the named node has lost power, if a client on that machine was
-the last to grant or renew it.
+the last to grant or renew it. A write with a ttl ends the key's own lease that it replaces, and leaves no new
+one if it writes nothing.
 """
 
 from __future__ import annotations
@@ -13,7 +14,14 @@ from math import inf
 
 from aisexec_ipc import kv
 from aisexec_tools.sim.cluster.history import History
-from aisexec_tools.sim.services.kv.calls import Call, Observed, carried_out, violation
+from aisexec_tools.sim.services.kv.calls import (
+    Call,
+    Observed,
+    carried_out,
+    has_written,
+    operations,
+    violation,
+)
 from aisexec_tools.sim.services.kv.recorded import observed
 from aisexec_tools.sim.services.kv.replay import Replay
 
@@ -32,6 +40,8 @@ class _Life:
     """When the last grant or renewal ended, whatever its outcome."""
     revoked: float = inf
     """When the first revocation began that was not refused."""
+    replaced: float = inf
+    """When the first write with a ttl began that may have ended the lease, which then had no keys."""
     renewals: list[Call] = field(default_factory=list)
     """The grants and renewals that have, or may have, taken effect."""
     leaders: set[bytes] = field(default_factory=set)
@@ -54,7 +64,7 @@ def judge(seen: Observed) -> None:
 
     for lease, life in lives.items():
         gone = min(life.gone, key=lambda call: call.ended, default=None)
-        if gone is not None and not may_end(lease, gone.ended):
+        if gone is not None and gone.ended < life.replaced and not may_end(lease, gone.ended):
             text = f"{gone} finds lease {lease} ended, which got {life.ttl} s at {life.renewed:.6f}"
             raise violation(PROPERTY, text, gone)
         due = max(life.touched, seen.serves_from) + life.ttl / (1 - seen.drift) + seen.slack
@@ -96,6 +106,7 @@ def _lives(seen: Observed) -> dict[int, _Life]:
             lives[request.lease].revoked = min(lives[request.lease].revoked, call.began)
         elif isinstance(request, kv.Put) and request.lease and request.key == seen.leader_key:
             lives[request.lease].leaders.add(request.value)
+    _note_writes_with_ttl([call for call in seen.calls if call.ttl], lives)
     for call in seen.served:
         for lease, exists in _findings(call, lives):
             if exists:
@@ -103,6 +114,23 @@ def _lives(seen: Observed) -> dict[int, _Life]:
             elif call.began >= lives[lease].granted:
                 lives[lease].gone.append(call)
     return lives
+
+
+def _note_writes_with_ttl(calls: list[Call], lives: dict[int, _Life]) -> None:
+    puts = {call: one for call in calls for one in operations(call.request) if isinstance(one, kv.Put)}
+    writes = [call for call in calls if call.is_unknown or has_written(call)]
+    for call, put in puts.items():
+        life = lives[put.lease]
+        life.touched = call.ended
+        if call not in writes:
+            life.replaced = call.began
+            life.gone.append(call)
+            continue
+        life.renewals.append(call)
+        if call.is_done:
+            life.ttl, life.renewed, life.granted = max(call.ttl, kv.TTL_MIN), call.began, call.ended
+            later = (one for one in writes if one.is_unknown or one.header.revision > call.header.revision)
+            life.replaced = min((one.began for one in later if puts[one].key == put.key), default=inf)
 
 
 def _findings(call: Call, lives: dict[int, _Life]) -> Iterator[tuple[int, bool]]:
@@ -123,5 +151,7 @@ def _findings(call: Call, lives: dict[int, _Life]) -> Iterator[tuple[int, bool]]
     for operation, found in carried_out(request, result):
         if isinstance(operation, kv.Put) and operation.lease:
             yield operation.lease, True
+            replaced = found.entries if call.ttl else ()
+            yield from ((one.lease, False) for one in replaced if kv.is_own_lease(one.key, one.lease))
         elif isinstance(operation, kv.Range) and not operation.revision:
             yield from ((entry.lease, True) for entry in found.entries if entry.lease)

@@ -13,6 +13,7 @@ from aisexec.services.data.kv.joining import Results, unpack_puts
 from aisexec.services.data.kv.lease_origins import LeaseOrigins
 from aisexec.services.data.kv.lease_timers import LeaseTimers
 from aisexec.services.data.kv.persistence import Persistence
+from aisexec.services.data.kv.replica import Replica
 from aisexec.services.data.kv.transactions import LIMITS, Limits
 from aisexec.services.data.kv.watches import Caller, Watches
 from aisexec.services.durable.view_change import ViewNumber
@@ -110,9 +111,20 @@ def _renewal_ignored() -> Patches:
     return [(LeaseTimers, "renew", only_first)]
 
 
+@MUTATIONS.add("kv-lease-left-behind", "a write with a ttl revokes no unused lease", "store leases")
+def _lease_left_behind() -> Patches:
+    revoke = Replica._revoke
+
+    def only_with_keys(self: Replica, lease: int) -> None:
+        if self.store.leases[lease].keys:
+            revoke(self, lease)
+
+    return [(Replica, "_revoke", only_with_keys)]
+
+
 @MUTATIONS.add("kv-remote-as-local", "a gateway's remote client counts as on its machine", "store leases")
 def _remote_as_local() -> Patches:
-    return [(engine.KeyValue, "_origin", lambda self, sender, reader: sender)]
+    return [(engine.KeyValue, "_origin", lambda self, sender, is_local: sender)]
 
 
 @MUTATIONS.add("kv-origin-outdated", "a node that was cut off trusts the last renewal it saw", "store leases")

@@ -16,6 +16,8 @@ from aisexec_tools.sim.services.kv.workload import EVERYTHING, Workload
 
 UNDER_WAY_MAX: Final = 4
 """While this many calls await their answers, the client leaves out its random ones."""
+TTL_CONDITIONS: Final = (None, None, kv.Relation.GREATER, kv.Relation.EQUAL)
+"""The writes of the verb `ttl` take turns in needing nothing, an existing key, and a missing key."""
 
 
 class KvProgram(Caller):
@@ -31,6 +33,7 @@ class KvProgram(Caller):
         "burst": "NODE PID KEY COUNT: read a key COUNT times in one transaction",
         "watch": "NODE PID: watch all keys from now on",
         "lease": "NODE PID KEY TTL COUNT: write a key with a new lease, and renew that COUNT times",
+        "ttl": "NODE PID KEY TTL COUNT DELAY: write a key with a ttl COUNT times, and list the leases",
         "lead": "NODE PID KEY NAME TTL LEASE: write the value NAME with a new lease that has the id LEASE",
         "renew": "NODE PID LEASE: renew the lease with this id",
         "forward": "NODE PID: from now on, act as a gateway for a client on another machine",
@@ -97,6 +100,16 @@ class KvProgram(Caller):
 
     def want_lease(self, key: str, ttl: str, count: str) -> None:
         self._holds[self._send(kv.Grant(int(ttl)))] = key.encode(), int(count)
+
+    def want_ttl(self, key: str, ttl: str, count: str, delay: str) -> None:
+        if self._has_ended:
+            return
+        if left := int(count):
+            condition = TTL_CONDITIONS[left % len(TTL_CONDITIONS)]
+            self._send(self._workload.put_with_ttl(key.encode(), int(ttl), condition))
+            self.recorder.later(float(delay), lambda: self.want_ttl(key, ttl, str(left - 1), delay))
+        else:
+            self._send(kv.ListLeases())
 
     def want_lead(self, key: str, name: str, ttl: str, lease: str) -> None:
         self._send(kv.Grant(int(ttl), int(lease)))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from math import inf
 
-from aisexec_ipc.kv import SERVICE_NAME
+from aisexec_ipc.kv import SERVICE_NAME, PutWithTtl
 from aisexec_tools.sim.checkers.calls import programs
 from aisexec_tools.sim.checkers.standing import TERM_TIME, must_have_durable_state, must_have_taken_over
 from aisexec_tools.sim.cluster.history import History, Notified
@@ -28,6 +28,8 @@ def observed(history: History) -> Observed:
         }
         for number, call in own.items():
             _, call.is_local, call.deadline = program.calls[number].about
+            if isinstance(call.request, PutWithTtl):
+                call.request, call.ttl = call.request.operation, call.request.ttl
         for event in program.events:
             if event.event == "behind":
                 behind.setdefault(str(program), []).append((event.at, event.content[0]))

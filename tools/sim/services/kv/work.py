@@ -15,6 +15,8 @@ def draw_work(worker: Worker) -> list[Step]:
     chance = draw.random()
     if chance > 0.5:  # the time varies, so that some series meet the faults and the ended leases
         steps.append(worker.step("kv.series", 3, at=at + 2 * (chance - 0.5) * count * delay))
+    if 0.2 < chance < 0.6:
+        steps.append(worker.step("kv.ttl", "d", 2, 4, 2 * delay, at=at))
     if 0.3 < chance < 0.7:  # a paused daemon then reads some writes too late
         steps.append(worker.step("kv.timeout", 0.1, at=at))
     if chance < 0.05:  # a transfer then has several parts

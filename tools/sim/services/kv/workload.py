@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import zlib
 from typing import Final
 
 from aisexec_ipc import kv
@@ -93,6 +94,13 @@ class Workload:
         leases = [0, 0, 0, *self._leases]
         puts = [kv.Put(draw.choice(KEYS), self.value(), draw.choice(leases)) for _ in range(count)]
         return [*puts, *(kv.Range(draw.choice(KEYS)) for _ in range(count))]
+
+    def put_with_ttl(self, key: bytes, ttl: int, relation: Relation | None) -> kv.PutWithTtl:
+        """Return a write with a new lease, on the condition that the key's version so relates to zero."""
+        value = self.value()
+        put = kv.Put(key, value, kv.own_lease(key, zlib.crc32(value)), wants_previous=True)
+        compares = () if relation is None else (kv.Compare(key, Target.VERSION, relation),)
+        return kv.PutWithTtl(put, ttl, compares)
 
     def _recent(self) -> int:
         return max(1, self._revision - self._draw.choice((-1, 0, 1, 3, 10, 30)))

@@ -14,7 +14,7 @@ from aisexec.services.data.kv.persistence import Persistence
 from aisexec.services.durable.owner import IncompleteError
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Entry, Error, Event, Header
-from aisexec_ipc.kv_codec import CALL, Reader, pack_call, pack_request
+from aisexec_ipc.kv_codec import CALL, Reader, pack_call, pack_request, read_call
 from tests.unit.services.support import connected
 
 COMPARE = kv.Compare(b"k", kv.Target.VALUE, kv.Relation.LESS, -1, b"v", b"z")
@@ -31,6 +31,21 @@ SLICE_BYTES = Pace().budget * answers.BYTES_PER_COST
 def test_request_survives_encoding(request_):
     decoded = Reader(pack_request(request_)).request()
     assert (type(decoded), decoded) == (type(request_), request_)
+
+
+@pytest.mark.parametrize("compares", [(), (COMPARE,)])
+@pytest.mark.parametrize("is_local", [False, True])
+def test_ttl_follows_an_operation_that_older_daemons_can_read(compares, is_local):
+    write = kv.PutWithTtl(kv.Put(b"k", b"v", kv.own_lease(b"k", 7)), 5, compares)
+    body = pack_call(1, write, is_local=is_local)[CALL.size :]
+    assert read_call(Reader(body)) == (write, is_local)
+    assert Reader(body).request() == write.operation
+    assert read_call(Reader(body[:-2])) == (write.operation, False)
+
+
+def test_write_with_a_ttl_needs_a_lease_of_its_key():
+    with pytest.raises(kv.RefusedError):
+        pack_call(1, kv.PutWithTtl(kv.Put(b"k"), 5))
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,84 @@
+"""A write with a ttl is one call, which all members apply alike."""
+
+import pytest
+
+from aisexec.services.data.kv import engine
+from aisexec_ipc import kv
+from aisexec_tools.sim.cluster.clients import PROGRAMS
+from tests.harness.shared.sim.kv_plans import THREE, checked, client, reads, simulate
+from tests.harness.shared.sim.kv_servers import LEADER, SETUPS, Servers, StoreClient
+
+FIRST, SECOND = kv.own_lease(b"k", 1), kv.own_lease(b"k", 2)
+IF_MISSING = (kv.Compare(b"k", kv.Target.VERSION),)
+
+
+@pytest.fixture
+def store_client(monkeypatch):
+    monkeypatch.setitem(PROGRAMS, kv.SERVICE_NAME, StoreClient)
+
+
+def write(lease, compares=(), ttl=300, **options):
+    return kv.PutWithTtl(kv.Put(b"k", lease=lease, **options), ttl, compares)
+
+
+def leases(cluster):
+    (found,) = {one.ask(kv.ListLeases()).leases for one in cluster.clients.values()}
+    return found
+
+
+def listed(calls):
+    return [call.result.leases for call in calls if isinstance(call.request, kv.ListLeases)]
+
+
+@pytest.mark.usefixtures("store_client")
+def test_only_the_lease_of_the_key_remains():
+    cluster = Servers(*SETUPS["three"])
+    ask = cluster.clients[1].ask
+    assert ask(write(FIRST, keeps_value=True)) == kv.Failure(kv.Error.KEY_NOT_FOUND)
+    assert ask(write(FIRST, ttl=kv.TTL_MAX + 1)) == kv.Failure(kv.Error.TTL_TOO_LARGE)
+    assert leases(cluster) == ()
+    assert ask(write(FIRST, IF_MISSING)).succeeded
+    assert not ask(write(SECOND, IF_MISSING)).succeeded
+    assert ask(write(FIRST)) == kv.Failure(kv.Error.LEASE_EXISTS)
+    assert leases(cluster) == (FIRST,)
+    assert ask(write(SECOND)).total == 1
+    assert leases(cluster) == (SECOND,)
+
+
+@pytest.mark.usefixtures("store_client")
+def test_limit_of_leases_has_its_own_error(monkeypatch):
+    for function, limits in engine.WRITE_LIMITS.items():
+        monkeypatch.setitem(engine.WRITE_LIMITS, function, limits._replace(leases=1))
+    ask = Servers().clients[1].ask
+    ask(kv.Grant(300))
+    assert ask(write(FIRST)) == kv.Failure(kv.Error.TOO_MANY_LEASES)
+
+
+@pytest.mark.usefixtures("store_client")
+@pytest.mark.parametrize("is_local", [True, False])
+def test_leader_key_ends_with_the_machine_that_wrote_it(is_local):
+    cluster = Servers()
+    cluster.clients[1].ask(kv.PutWithTtl(kv.Put(LEADER, b"alpha", kv.own_lease(LEADER, 1)), 300), is_local)
+    cluster.pass_time(0.5)
+    cluster.nodes[1].power_off()
+    cluster.write(2, b"after", b"1")
+    cluster.pass_time(3)
+    assert cluster.clients[2].ask(kv.Range(LEADER)).total == (0 if is_local else 1)
+
+
+def test_journals_keep_one_lease_and_the_key_expires_after_a_power_cut():
+    plan = THREE + client(2, 1, "ttl a 8 5 0.1")
+    plan += "".join(f"4 unplug {node}\n5 start {node}\n" for node in (1, 2, 3))
+    calls = checked(simulate(plan + client(9, 2, "read") + client(22, 3, "read") + "heal 23\n"))
+    assert reads(calls, 0) == [[b"a"], []]
+    assert list(map(len, listed(calls))) == [1, 1, 0]
+
+
+def test_no_member_writes_the_key_beside_the_previous_release():
+    plan = THREE.replace("0 start 1", "0 release 3 previous\n0 start 1")
+    plan += client(2, 1, "ttl a 8 1 0.1") + client(2.5, 3, "ttl b 8 1 0.1")
+    plan += "".join(client(3 + node / 10, node, "read") for node in (1, 2, 3))
+    calls = checked(simulate(plan + "heal 4\n"))
+    assert [call.error for call in calls if call.ttl] == [kv.Error.LEASE_NOT_FOUND] * 2
+    assert reads(calls, 0) == [[], [], []]
+    assert not any(listed(calls))
