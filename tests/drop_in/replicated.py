@@ -241,7 +241,7 @@ class Replicated(ABC):
         self.servers.cut_power(name)
 
     def kill(self, name):
-        """Forget earlier failures first, so that each crash is treated as the first."""
+        """Clear earlier failures first, so that the crashes of several tests do not exhaust a node."""
         self.order("service clear db")
         self.servers[name].run(f"kill -KILL $(cat {self.pid_file})")
 

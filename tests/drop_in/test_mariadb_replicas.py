@@ -181,12 +181,15 @@ class TestThreeOnDebian12(Replicas):
         database.lose_primary("standby")
 
     def test_service_returns_with_quorum_while_a_node_is_off(self, database):
+        """After a loss of quorum, an absent node is fenced only once its time to boot is over."""
         away, rebooted = database.replicas()
         database.shut_down(away)
         database.await_writes()
         database.shut_down(rebooted)
         database.wait(lambda: not database.with_address())
         database.servers.switch_on(rebooted)
+        database.await_status(f"aisctl node fence {away}")
+        database.order(f"node fence {away} --yes")
         database.await_writes()
         database.assert_no_row_is_lost(f"reboot of {rebooted}")
 
