@@ -93,11 +93,11 @@ class Database(Replicated):
         backups = self.sql(name, "select id from information_schema.processlist where info like 'do sleep%'")
         self.sql(name, "".join(f"kill {backup};" for backup in backups.split()))
 
-    def give_backlog(self, names, seconds):
+    def give_backlog(self, names, seconds, commit=SLOW_COMMIT):
         """Commit statements that take these replicas so long, and the primary no time."""
         ids = ", ".join(str(self.server_id(name)) for name in names)
-        slow = f"insert into d.other values (sleep({SLOW_COMMIT} * (@@global.server_id in ({ids}))));"
-        self.sql(self.primary(), "set binlog_format = statement;" + slow * round(seconds / SLOW_COMMIT))
+        slow = f"insert into d.other values (sleep({commit} * (@@global.server_id in ({ids}))));"
+        self.sql(self.primary(), "set binlog_format = statement;" + slow * round(seconds / commit))
         self.await_writes()
 
     def apply_in_parallel(self, name):

@@ -202,13 +202,13 @@ class TestThreeOnDebian13(TestThreeOnDebian12):
     release = "13"
 
 
-@pytest.mark.parametrize("trouble", ["cut_off", "locked"])
+@pytest.mark.parametrize("trouble", ["cut_off", "backlog"])
 def test_command_in_the_status_ends_the_wait(tmp_path, trouble):
     """The command gives up rows, so the cluster cannot be shared."""
     with Database.running_on(tmp_path, PAIR) as database:
         primary, (replica,) = database.primary(), database.replicas()
-        if trouble == "locked":
-            database.lock_table(replica, 10 * LOCK_BEYOND_NOTIFY_TIMEOUT)
+        if trouble == "backlog":
+            database.give_backlog([replica], 10 * database.timeout, commit=1)
         else:
             cut_off(database, replica)
         database.cut_power(primary)
@@ -216,5 +216,4 @@ def test_command_in_the_status_ends_the_wait(tmp_path, trouble):
         command = re.search(r"aisctl (service promote db \w+(?: --[\w-]+)*)", status)[1]
         database.order(f"{command} --yes --no-wait")
         database.wait(lambda: database.with_address() == [replica])
-        database.unlock_table(replica)
         database.await_writes()

@@ -69,7 +69,8 @@ def _applies(service: ServiceFacts, unit: Unit) -> Verdict:
         reason += f" Its SQL thread has stopped{': ' * bool(state.error)}{state.error.rstrip('.')}."
         # Once both threads are stopped, starting one of them deletes the relay log.
         cure = "remove the cause and run START SLAVE SQL_THREAD, but neither STOP SLAVE nor a restart"
-    reason += " A forced promotion loses the rest of that log."
+    # The agent's `promote` runs STOP SLAVE, which waits for the statement that is being applied.
+    reason += " A forced promotion loses the rest of that log, and still waits for a locked table."
     advice = Advice.of(act(Act.REMOVE_CAUSE, unit.label, subject=cure))
     advice |= remedy(service.view, _last_primary(service))
     advice |= Advice.of(promote(service.group, unit, given=Condition(Fact.NEWEST, (unit.node,))))
