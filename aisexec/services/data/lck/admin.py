@@ -45,7 +45,7 @@ class AdminRequests:
             self._context.respond(session.client.id, pack_response(LckRequest.LIST, CsError.NO_RESOURCES))
             return
         if name:
-            resource = self._table.resources.get(name)
+            resource = self._table.find(name)
             holders = () if resource is None or skip else islice(resource.held.values(), 1)
             listed = [_listed((name, lock)) for lock in holders]
         else:
@@ -58,14 +58,14 @@ class AdminRequests:
     def _locks(self) -> Iterator[tuple[bytes, Lock]]:
         """Yield the locks of the resources that exist now. A resource is read when its turn comes."""
         for name in list(self._table.resources):
-            if (resource := self._table.resources.get(name)) is not None:
+            if (resource := self._table.find(name)) is not None:
                 yield from zip(repeat(name), (*resource.held.values(), *resource.waiting.values()))
 
     def force_release(self, session: Session, message: bytes) -> None:
         """Multicast ForceRelease if the named process holds the resource; else respond NOT_EXIST."""
         request = LCK_FREE_REQUEST.unpack(message)
         name = resource_name(request.name)
-        resource = self._table.resources.get(name)
+        resource = self._table.find(name)
         holds = resource is not None and any(
             (lock.key.nodeid, lock.pid) == (request.nodeid, request.pid) for lock in resource.held.values()
         )

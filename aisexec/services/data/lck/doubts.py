@@ -9,7 +9,7 @@ tests/model/locks.pml checks the first half of this argument, and tests/model/le
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 
 from aisexec.services.data.lck.limits import LCK_DOUBTS_MAX
 from aisexec.services.data.lck.table import Table
@@ -29,6 +29,8 @@ class Doubts:
         """The nodes that the current transitional configuration has left behind, and its members."""
         self._requested: set[bytes] = set()
         """The resources that the nodes which have left hold or have requested."""
+        self._ungranted: set[bytes] = set()
+        """Those of them that were only requested. No other can have an exclusive holder that has stayed."""
 
     def on_clear(self, lineage: int) -> None:
         """Forget all doubts. No absent node holds anything, and the table has the locks of all members."""
@@ -38,34 +40,37 @@ class Doubts:
         """Note the locks and requests of the lost nodes. These nodes may have granted any of the requests."""
         self._left = lost = frozenset(left)
         self._stayed = frozenset(stayed)
-        locks = self._table.locks.items() if lost else ()
-        self._requested = {resource.name for key, resource in locks if key[0] in lost}
+        self._requested = self._table.names_used_by(lost)
+        self._ungranted = self._table.names_waited_for_by(lost)
 
     def on_late_request(self, nodeid: int, name: bytes) -> None:
         """Note a request that its sender may have granted, even if this table refuses it."""
         if nodeid in self._left:
             self._requested.add(name)
+            self._ungranted.add(name)
 
     def on_regular(self) -> None:
         """Doubt the noted resources, now that all messages of the old ring are delivered."""
-        self._add(name for name in self._requested if not self._is_excluded(name))
-        self._left, self._requested = frozenset(), set()
+        self._requested.difference_update(filter(self._is_excluded, self._ungranted))
+        self._add(self._requested)
+        self._left, self._requested, self._ungranted = frozenset(), set(), set()
 
-    def on_merge(self, dropped: Iterable[bytes]) -> None:
+    def on_merge(self, dropped: Set[bytes]) -> None:
         """Doubt the resources whose holders a merge has dropped.
 
         A holder's node may be lost before it installs the merge. It then keeps a lock that this table lacks.
         """
         self._add(dropped)
 
-    def _add(self, names: Iterable[bytes]) -> None:
-        self._names.update(names)
-        if len(self._names) > LCK_DOUBTS_MAX:  # doubt everything until the next clear term
+    def _add(self, names: Set[bytes]) -> None:
+        if len(names) <= LCK_DOUBTS_MAX:
+            self._names.update(names)
+        if max(len(names), len(self._names)) > LCK_DOUBTS_MAX:  # doubt everything until the next clear term
             self._lineage, self._names = None, set()
 
     def _is_excluded(self, name: bytes) -> bool:
         """Return True if an exclusive holder has stayed, and so cannot have sent its release."""
-        resource = self._table.resources.get(name)
+        resource = self._table.find(name)
         if resource is not None:
             for key in resource.held:  # an exclusive holder is the only one
                 return key[0] in self._stayed and resource.exclusive

@@ -234,7 +234,7 @@ class Lck(Service):
     def _on_open(self, nodeid: int, data: bytes) -> None:
         message = codec.decode_open(data)
         error = CsError.OK
-        if self.table.opens >= LCK_OPENS_MAX:
+        if self.table.has_opens(LCK_OPENS_MAX):
             error = CsError.NO_RESOURCES
         elif not self.table.open(message.name, Key(nodeid, message.serial), create=message.create):
             error = CsError.NOT_EXIST
@@ -407,7 +407,7 @@ class Lck(Service):
 
     def _log_lost_nodes(self) -> None:
         for nodeid in sorted(self._lost - self._logged_lost):
-            held = sum(lock.key.nodeid == nodeid for _, lock in self.table if lock.number)
+            held = self.table.count_held_by(nodeid)
             if held and self._ledger.decision.term is not None:
                 wait = self._ledger.explain.describe_wait(nodeid, Use.LOCKS)
                 self.context.log(
@@ -430,8 +430,12 @@ class Lck(Service):
         if message.ring_seq == self._ring_seq and message.lost_nodeid not in self.table.present:
             self._requests.note_wait()
             self._lost.discard(message.lost_nodeid)
-            self.table.leave(message.lost_nodeid, message.time)
+            self._expire(message.lost_nodeid, message.time)
             self._notify_clients()
+
+    def _expire(self, nodeid: int, time: int) -> None:
+        self.table.expire(nodeid, time)
+        self.context.slices.run(self.table, self.table.sweep())
 
     def on_leaving(self) -> bool:
         """Start handing over this node's locks; return True if a Leave message will be sent.
@@ -439,13 +443,10 @@ class Lck(Service):
         With a quorum provider it is always sent, as the proof that this node holds nothing.
         """
         self._leaving = Leaving(self.context, self._requests, self._send_leave)
-        if self._ledger.has_provider or self.context.nodeid in self._nodes_with_opens():
+        if self._ledger.has_provider or self.context.nodeid in self.table.nodes_with_opens():
             self._leaving.begin()
             return True
         return False
-
-    def _nodes_with_opens(self) -> set[int]:
-        return {key.nodeid for resource in self.table.resources.values() for key in resource.opens}
 
     def _send_leave(self) -> None:
         self._outbox.send(Leave(self.context.wall_time))
@@ -485,6 +486,8 @@ class Lck(Service):
         """Send the next part of our state; return True when all of it is sent, and the tables are merged."""
         context, exchange = self.context, self._exchange
         members = context.members_with(SERVICE)
+        if not self.table.is_swept:  # the entries must not depend on how far this node has come
+            return False
         if not (self._send_horizon() and exchange.send_next(members, context.multicast)):
             return False
         if not exchange.complete(members, context.multicast):
@@ -588,11 +591,11 @@ class Lck(Service):
         clock.is_alone = clock.is_shared and is_pair and len(table.present) == 1
         self.context.newest_quorum.observe(self._quorate_ring)
         self._origin = Origin(self._ring_seq, 0)
-        self._lost, self._expiring = self._nodes_with_opens() - table.present, set()
+        self._lost, self._expiring = self.table.nodes_with_opens() - table.present, set()
         self._logged_lost &= self._lost
         if not self._ledger.has_provider:
             for nodeid in sorted(self._lost):
-                table.leave(nodeid, self.context.wall_time)
+                self._expire(nodeid, self.context.wall_time)
             self._lost = set()
 
     def _install_merge(self) -> None:

@@ -3,19 +3,27 @@
 A resource has any number of shared holders or one exclusive holder. When a resource becomes free, the oldest
 exclusive request is granted. If there is none, all shared requests are granted. A request that has waited for
 a long time is escalated, and then goes before all newer requests of either mode.
+
+The expiry of a lost node changes at once only the resources that have waiters, because only they can cause a
+grant. Any other resource loses that node's handles when it is next used, or when `sweep` reaches it. No
+result depends on how far the sweep has come.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from enum import Enum
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from aisexec.services.base.serials import Key
 from aisexec.services.base.slices import Work
 from aisexec.services.data.lck.limits import LCK_CYCLE_STEPS_MAX, LCK_LOCKS_MAX, LCK_NUMBERS
 from aisexec.services.data.lck.numbers import TokenClock
 from aisexec_ipc.layouts.lck import LckFlag, LckMode
+
+_CLOSE_COST: Final = 2
+"""The cost of removing one lock or handle of an expired node."""
 
 
 class Owner(NamedTuple):
@@ -62,10 +70,14 @@ class Lock:
 class Resource:
     """A lockable name. It exists while a client has it open or an orphan lock holds it."""
 
-    __slots__ = ("escalated", "held", "name", "opens", "waiting")
+    __slots__ = ("escalated", "expiries", "held", "mode", "name", "opens", "waiting")
 
-    def __init__(self, name: bytes) -> None:
+    def __init__(self, name: bytes, expiries: int) -> None:
         self.name = name
+        self.expiries = expiries
+        """How many of the table's expiries this resource reflects. All of them, if it has waiters."""
+        self.mode = 0
+        """The mode of the locks in `held`, if there are any."""
         self.opens: dict[Key, dict[Key, Lock]] = {}
         """For each open handle, the locks that were requested through it."""
         self.held: dict[Key, Lock] = {}
@@ -77,9 +89,7 @@ class Resource:
     @property
     def exclusive(self) -> bool:
         """True if the resource is held in exclusive mode, and therefore by one lock only."""
-        for lock in self.held.values():
-            return lock.mode == LckMode.EXCLUSIVE
-        return False
+        return bool(self.held) and self.mode == LckMode.EXCLUSIVE
 
 
 class Result(Enum):
@@ -117,6 +127,7 @@ class Table:
 
     def __init__(self) -> None:
         self.resources: dict[bytes, Resource] = {}
+        """Until the sweep ends, this and the next two fields include what expired nodes had. See `find`."""
         self.locks: dict[Key, Resource] = {}
         self.opens = 0
         self.waiting = 0
@@ -136,6 +147,13 @@ class Table:
         self.outcomes: list[Outcome] = []
         self.blocking: list[Blocking] = []
         self._waits: dict[Owner, dict[Key, Lock]] = {}
+        self._opens_by_node: defaultdict[int, int] = defaultdict(int)
+        self._names_by_node: defaultdict[int, dict[bytes, int]] = defaultdict(dict)
+        """The number of each node's locks and requests on each resource."""
+        self._expiries = 0
+        self._expired: dict[int, int] = {}
+        """The nodes whose handles the sweep has yet to close, each with the number of its latest expiry."""
+        self._sweep: Work = iter(())
         self._ungranted_at = 0
         """The time of the latest operation that might have granted a lock while granting was suspended here.
 
@@ -159,37 +177,146 @@ class Table:
 
     # Resources.
 
+    def find(self, name: bytes) -> Resource | None:
+        """Return the resource with this name, without the handles and locks of expired nodes."""
+        resource = self.resources.get(name)
+        if resource is None or resource.expiries == self._expiries:
+            return resource
+        _finish(self._closing_expired(resource))
+        return self.resources.get(name)
+
+    def has_resources(self, count: int) -> bool:
+        """Return True if there are at least `count` resources. Sweep as far as the answer needs."""
+        while len(self.resources) >= count and next(self._sweep, 0):
+            pass
+        return len(self.resources) >= count
+
+    def has_opens(self, count: int) -> bool:
+        """The same as `has_resources`, for open handles."""
+        while self.opens >= count and next(self._sweep, 0):
+            pass
+        return self.opens >= count
+
+    def has_locks(self, count: int) -> bool:
+        """The same as `has_resources`, for locks and waiting requests."""
+        while len(self.locks) >= count and next(self._sweep, 0):
+            pass
+        return len(self.locks) >= count
+
     def open(self, name: bytes, key: Key, *, create: bool) -> bool:
         """Open a handle on a resource. Return False if the resource does not exist and `create` is False."""
-        resource = self.resources.get(name)
+        resource = self.find(name)
         if resource is None:
             if not create:
                 return False
-            resource = self.resources[name] = Resource(name)
-        self.opens += key not in resource.opens
-        resource.opens.setdefault(key, {})
+            resource = self.resources[name] = Resource(name, self._expiries)
+        if key not in resource.opens:
+            resource.opens[key] = {}
+            self.opens += 1
+            self._opens_by_node[key.nodeid] += 1
         return True
 
     def close(self, name: bytes, key: Key, time: int) -> None:
         """Close one handle and remove its locks. Held locks with the ORPHAN flag stay, as orphans."""
-        resource = self.resources.get(name)
+        resource = self.find(name)
         if resource is None or key not in resource.opens:
             return
-        for lock in list(resource.opens[key].values()):
-            if lock.number and lock.flags & LckFlag.ORPHAN:
-                lock.orphan = True
-                self.outcomes.append(Outcome(lock, Result.CLOSED))
-            else:
-                self._remove(resource, lock, Result.CLOSED)
-        del resource.opens[key]
-        self.opens -= 1
+        self.outcomes += [Outcome(lock, Result.CLOSED) for lock in resource.opens[key].values()]
+        _finish(self._closing(resource, key))
         self._serve(resource, time)
 
+    def _closing(self, resource: Resource, key: Key) -> Work:
+        """Remove a handle and its locks, without outcomes. Another call may finish the work meanwhile."""
+        locks = resource.opens[key]
+        for lock in list(locks.values()):
+            if lock.key not in locks:
+                continue
+            if lock.number and lock.flags & LckFlag.ORPHAN:
+                lock.orphan = True
+                del locks[lock.key]
+            else:
+                self._remove(resource, lock, None)
+            yield _CLOSE_COST
+        if resource.opens.get(key) is locks:
+            del resource.opens[key]
+            self.opens -= 1
+            self._opens_by_node[key.nodeid] -= 1
+
     def leave(self, nodeid: int, time: int) -> None:
-        """Close all handles of a node's clients."""
-        for resource in list(self.resources.values()):
+        """Close all handles of a member's clients."""
+        for resource in list(self.resources.values()) if self._opens_by_node[nodeid] else ():
             for key in [key for key in resource.opens if key.nodeid == nodeid]:
                 self.close(resource.name, key, time)
+
+    # Lost nodes.
+
+    def expire(self, nodeid: int, time: int) -> None:
+        """Close all handles of an absent node, with the same grants as `leave`. Run `sweep` afterwards."""
+        assert nodeid not in self.present
+        self._expired[nodeid] = self._expiries = self._expiries + 1
+        for resource in self._contended():
+            resource.expiries = self._expiries
+            for index, key in enumerate([key for key in resource.opens if key.nodeid == nodeid]):
+                was_held = bool(resource.held)
+                _finish(self._closing(resource, key))
+                if not index or (was_held and not resource.held):  # absent waiters hold nobody up
+                    self._serve(resource, time)
+            self._drop_if_unused(resource)
+        self._sweep = self._sweeping(list(self.resources.values()))
+
+    @property
+    def is_swept(self) -> bool:
+        """True if no resource has a handle of an expired node."""
+        return not self._expired
+
+    def sweep(self) -> Work:
+        """Close the remaining handles of expired nodes."""
+        while cost := next(self._sweep, 0):
+            yield cost
+
+    def _sweeping(self, resources: list[Resource]) -> Work:
+        while resources:
+            yield from self._closing_expired(resources.pop())
+            yield 1
+        self._expired.clear()
+
+    def _closing_expired(self, resource: Resource) -> Work:
+        for key in list(resource.opens):
+            if self._expired.get(key.nodeid, 0) > resource.expiries and key in resource.opens:
+                assert not resource.waiting
+                yield from self._closing(resource, key)
+            yield _CLOSE_COST
+        resource.expiries = self._expiries
+        self._drop_if_unused(resource)
+
+    def nodes_with_opens(self) -> set[int]:
+        """Return the nodes that have a handle open. Until the sweep ends, that includes expired ones."""
+        return {nodeid for nodeid, count in self._opens_by_node.items() if count}
+
+    def names_used_by(self, nodes: Collection[int]) -> set[bytes]:
+        """Return the resources that these nodes hold or wait for."""
+        if not self._expired.keys().isdisjoint(nodes):  # it has returned, and is lost again during its sweep
+            _finish(self._sweep)
+        return set[bytes]().union(*(self._names_by_node[nodeid] for nodeid in nodes))
+
+    def names_waited_for_by(self, nodes: Collection[int]) -> set[bytes]:
+        """Return the resources that these nodes wait for."""
+        return {self.locks[key].name for key in self._waiting_keys() if key.nodeid in nodes}
+
+    def count_held_by(self, nodeid: int) -> int:
+        """Return the number of locks that a node holds."""
+        waiting = sum(key.nodeid == nodeid for key in self._waiting_keys())
+        return sum(self._names_by_node[nodeid].values()) - waiting
+
+    def _waiting_keys(self) -> Iterator[Key]:
+        return (key for requests in self._waits.values() for key in requests)
+
+    def _contended(self) -> list[Resource]:
+        """Return the resources that have waiters, in the table's order, on which fencing tokens depend."""
+        contended = set(map(self.locks.__getitem__, self._waiting_keys()))
+        if len(contended) < 2:
+            return list(contended)
+        return list(filter(contended.__contains__, self.resources.values()))
 
     # Locks.
 
@@ -197,10 +324,10 @@ class Table:
         """Grant, queue or reject a lock request."""
         if not self.is_granting:
             self._ungranted_at = max(self._ungranted_at, lock.since)
-        resource = self.resources.get(name)
+        resource = self.find(name)
         if resource is None or lock.opened not in resource.opens:
             self.outcomes.append(Outcome(lock, Result.CLOSED))
-        elif len(self.locks) >= LCK_LOCKS_MAX:
+        elif self.has_locks(LCK_LOCKS_MAX):
             self.outcomes.append(Outcome(lock, Result.NO_MORE))
         elif resource.held and self._is_duplicate(resource, lock):
             self.outcomes.append(Outcome(lock, Result.DUPLICATE))
@@ -234,7 +361,7 @@ class Table:
 
     def purge(self, name: bytes, time: int) -> None:
         """Release the orphan locks on a resource."""
-        resource = self.resources.get(name)
+        resource = self.find(name)
         if resource is not None:
             for lock in [lock for lock in resource.held.values() if lock.orphan]:
                 self._remove(resource, lock, None)
@@ -259,7 +386,7 @@ class Table:
 
     def force_release(self, name: bytes, nodeid: int, pid: int, time: int) -> None:
         """Revoke the locks that one process holds on a resource."""
-        resource = self.resources.get(name)
+        resource = self.find(name)
         if resource is not None:
             for lock in list(resource.held.values()):
                 if (lock.key.nodeid, lock.pid) == (nodeid, pid):
@@ -279,9 +406,10 @@ class Table:
         elif self.reported is not None:
             self.restricted_to = self.reported
         elif self.restricted_to is None:  # a member without a ledger takes the table for the members' reports
+            _finish(self._sweep)
             held = filter(self._is_held_by_member, self.resources.values())
             self.restricted_to = {resource.name: resource.exclusive or upgrades for resource in held}
-        for resource in list(self.resources.values()) if allowed else ():
+        for resource in self._contended() if allowed else ():
             self._serve(resource, time)
 
     def report(self, held: Iterable[tuple[bytes, bool]], time: int) -> None:
@@ -324,11 +452,15 @@ class Table:
         """Add a lock or a request that a merge has kept. Its handle is open, unless it is an orphan."""
         resource = self.resources.get(name)
         if resource is None:
-            resource = self.resources[name] = Resource(name)
+            resource = self.resources[name] = Resource(name, self._expiries)
         (self._hold if lock.number else self._queue)(resource, lock)
 
     def replace(self, merged: Table) -> None:
         """Take the resources and locks of `merged`, and leave it the former ones, for it to free."""
+        assert self.is_swept
+        self._expiries = merged._expiries
+        self._opens_by_node, merged._opens_by_node = merged._opens_by_node, self._opens_by_node
+        self._names_by_node, merged._names_by_node = merged._names_by_node, self._names_by_node
         self.resources, merged.resources = merged.resources, self.resources
         self.locks, merged.locks = merged.locks, self.locks
         self._waits, merged._waits = merged._waits, self._waits
@@ -337,7 +469,7 @@ class Table:
 
     def free(self) -> Work:
         """Free the contents of a table that is no longer used."""
-        yield from _freeing(self.locks, self._waits)
+        yield from _freeing(self.locks, self._waits, *self._names_by_node.values())
         while self.resources:
             _, resource = self.resources.popitem()
             yield from _freeing(resource.opens, resource.held, resource.waiting)
@@ -390,11 +522,29 @@ class Table:
     def _serve(self, resource: Resource, time: int) -> None:
         if not self.is_granting and resource.waiting:
             self._ungranted_at = max(self._ungranted_at, time)
-        while resource.waiting and (lock := self._next(resource)) and self._grants(resource, lock):
-            self._unqueue(resource, lock)
-            self._grant(resource, lock, time)
-        if not resource.opens and not resource.held:
-            self.resources.pop(resource.name, None)
+        if resource.waiting and (first := self._next(resource)) and self._grants(resource, first):
+            for lock in self._readers(resource) if first.mode == LckMode.SHARED else (first,):
+                self._unqueue(resource, lock)
+                self._grant(resource, lock, time)
+        if not resource.opens:
+            self._drop_if_unused(resource)
+
+    def _readers(self, resource: Resource) -> Iterable[Lock]:
+        """Return the shared requests that are granted together. An escalated exclusive request ends them."""
+        readers: dict[Key, Lock] = {}
+        for key, lock in resource.escalated.items():
+            if key.nodeid in self.present:
+                if lock.mode != LckMode.SHARED:
+                    return readers.values()
+                readers[key] = lock
+        for key, lock in resource.waiting.items():
+            if key.nodeid in self.present and lock.mode == LckMode.SHARED:
+                readers[key] = lock
+        return readers.values()
+
+    def _drop_if_unused(self, resource: Resource) -> None:
+        if not resource.opens and not resource.held and self.resources.get(resource.name) is resource:
+            del self.resources[resource.name]
 
     def _grant(self, resource: Resource, lock: Lock, time: int) -> None:
         assert not resource.held or (lock.mode == LckMode.SHARED and not resource.exclusive)
@@ -421,20 +571,33 @@ class Table:
             ):
                 self.blocking.append(Blocking(held, lock))
 
+    def _index(self, resource: Resource, key: Key) -> None:
+        self.locks[key] = resource
+        names = self._names_by_node[key.nodeid]
+        names[resource.name] = names.get(resource.name, 0) + 1
+
+    def _unindex(self, resource: Resource, key: Key) -> None:
+        del self.locks[key]
+        names = self._names_by_node[key.nodeid]
+        if others := names.pop(resource.name) - 1:
+            names[resource.name] = others
+
     def _hold(self, resource: Resource, lock: Lock) -> None:
-        self.locks[lock.key] = resource
+        self._index(resource, lock.key)
+        resource.mode = lock.mode
         resource.held[lock.key] = lock
         if not lock.orphan:
             resource.opens[lock.opened][lock.key] = lock
 
     def _queue(self, resource: Resource, lock: Lock) -> None:
-        self.locks[lock.key] = resource
+        self._index(resource, lock.key)
         resource.waiting[lock.key] = resource.opens[lock.opened][lock.key] = lock
         self._waits.setdefault(lock.owner, {})[lock.key] = lock
         self.waiting += 1
 
     def _unqueue(self, resource: Resource, lock: Lock) -> None:
-        del resource.waiting[lock.key], self.locks[lock.key], resource.opens[lock.opened][lock.key]
+        self._unindex(resource, lock.key)
+        del resource.waiting[lock.key], resource.opens[lock.opened][lock.key]
         resource.escalated.pop(lock.key, None)
         mine = self._waits[lock.owner]
         del mine[lock.key]
@@ -446,7 +609,8 @@ class Table:
         if lock.key in resource.waiting:
             self._unqueue(resource, lock)
         else:
-            del resource.held[lock.key], self.locks[lock.key]
+            self._unindex(resource, lock.key)
+            del resource.held[lock.key]
             if not lock.orphan:
                 del resource.opens[lock.opened][lock.key]
         if result is not None:
@@ -474,6 +638,11 @@ class Table:
                     return list(seen.values())
                 ahead += [(self.locks[key], one) for key, one in self._waits.get(held.owner, {}).items()]
         return None
+
+
+def _finish(work: Work) -> None:
+    for _ in work:
+        pass
 
 
 def _freeing(*containers: dict[Any, Any]) -> Work:

@@ -70,11 +70,13 @@ def _lck_doubt_exclusive() -> Patches:
 
 @mutation("lck-doubt-stayed", "a holder that was lost too rules out a grant", "lock exclusion")
 def _lck_doubt_stayed() -> Patches:
-    def is_held(self: Doubts, name: bytes) -> bool:
-        resource = self._table.resources.get(name)
-        return resource is not None and resource.exclusive
+    on_transitional = Doubts.on_transitional
 
-    return [(Doubts, "_is_excluded", is_held)]
+    def all_stayed(self: Doubts, left: Iterable[int], stayed: Iterable[int]) -> None:
+        on_transitional(self, left, [*left, *stayed])
+        self._ungranted = set(self._requested)
+
+    return [(Doubts, "on_transitional", all_stayed)]
 
 
 @mutation("lck-doubt-sent", "a holder that has sent its release rules out a grant", "lock exclusion")
@@ -181,7 +183,7 @@ def _lck_granted_after_goodbye() -> Patches:
 @mutation("lck-stays-after-leave", "the handles of a node that has left stay open", "left behind",
           "references")  # fmt: skip
 def _lck_stays_after_goodbye() -> Patches:
-    return [(Table, "leave", lambda self, nodeid, time: None)]
+    return [(Table, name, lambda self, nodeid, time: None) for name in ("leave", "expire")]
 
 
 @mutation("lck-ghosts", "a request cancelled in flight still gets a holder", "lock holders")
