@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -44,15 +45,20 @@ CALLS = (
 
 
 def measure(call: Call, system: System, seconds: float) -> Figures:
-    """Run the client on node 1, with the library of the system's own checkout."""
+    """Return the call's figure."""
+    return {"value": float(run_client(CLIENT, call.name, system, seconds, [call.function]))}
+
+
+def run_client(client: Path, name: str, system: System, seconds: float, arguments: Sequence[str]) -> str:
+    """Run a client on node 1, with the library of the system's own checkout, and return its output."""
     python = python_of(system.checkout) if system.checkout else sys.executable
     library = system.address(1) if system.kind == REDIS else "libais"
-    words = [*NICE, str(python), "-P", str(CLIENT), str(seconds), library, call.function]
+    words = [*NICE, str(python), "-P", str(client), str(seconds), library, *arguments]
     command = system.network.hosts[1].enter(words)
     try:
         done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT + seconds, check=False)
     except subprocess.TimeoutExpired:
-        raise BenchError(f"the client for {call.name} does not end") from None
+        raise BenchError(f"the client for {name} does not end") from None
     if done.returncode:
-        raise BenchError(f"the client for {call.name} has failed: {done.stderr[-1000:]}")
-    return {"value": float(done.stdout)}
+        raise BenchError(f"the client for {name} has failed: {done.stderr[-1000:]}")
+    return done.stdout

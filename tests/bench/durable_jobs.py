@@ -24,7 +24,7 @@ WRITES_PER_COMMIT = 3
 def measure(system: System, seconds: float) -> Figures:
     """Measure the jobs that go from a sender to a worker on another node, and the third node's fsyncs."""
     if system.kind == REDIS:
-        _sync_each_write(system)
+        sync_each_write(system)
     connect = partial(others.JOB_CLIENTS[system.kind], durable=True)
     sender = Client(1, partial(connect, "put", "durable", 1), partial(others.put, 1))
     worker = Client(NODES, partial(connect, "work", "durable", 1), others.work)
@@ -42,7 +42,8 @@ def _writes_by_thread(pid: int) -> dict[str, int]:
     return {path.name: int(re.search(r"syscw: (\d+)", (path / "io").read_text())[1]) for path in threads}
 
 
-def _sync_each_write(system: System) -> None:
+def sync_each_write(system: System) -> None:
+    """Make all servers of Redis sync each write from now on."""
     import redis
 
     for host in system.network.hosts.values():

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from aisexec_tools.bench.figures import Spread
-from tests.bench import call_costs, idle_patroni, library
+from tests.bench import call_costs, everyday, idle_patroni, library
 from tests.bench.durable_jobs import FSYNC_GOAL, RATE_GOAL
 from tests.bench.plan import (
     GRPC_CPU_GOAL,
@@ -16,6 +16,7 @@ from tests.bench.plan import (
     PREVIOUS,
     REDIS,
     STOCK,
+    Goal,
     Part,
     points,
 )
@@ -67,6 +68,27 @@ def call_rows(measured: Measured) -> Iterator[Row]:
         base, ours, previous = (measured.spread(kind, *run) for kind in (call.peer, OURS, PREVIOUS))
         if base is not None and ours is not None:
             yield Row(f"{call.name}, against {call.peer}", call.unit, base, ours, call.goal, previous)
+
+
+def everyday_rows(measured: Measured) -> Iterator[Row]:
+    """Yield the CPU time of each everyday operation against its goal, and against Redis."""
+
+    def cpu(kind: str, load: everyday.Load) -> Spread | None:
+        return measured.spread(kind, NODES, Part.EVERYDAY, load.name, "cpu")
+
+    for load in everyday.LOADS:
+        if (ours := cpu(OURS, load)) is None:
+            continue
+        kind, other, goal = everyday.comparison(load)
+        previous = cpu(PREVIOUS, load)
+        if load.is_listing:
+            limit = Spread((1e6 * everyday.LIST_SECONDS,))
+            yield Row(f"{load.name}, against its goal", "us", limit, ours, Goal(1.0, False), previous)
+        elif (base := cpu(kind, other)) is not None:
+            against = everyday.TITLES[other.operation] if kind == OURS else kind
+            yield Row(f"{load.name}, against {against}", "us", base, ours, goal, previous)
+        if kind != REDIS and (base := cpu(REDIS, load)) is not None:
+            yield Row(f"{load.name}, against {REDIS}", "us", base, ours, None, previous)
 
 
 def durable_job_rows(measured: Measured) -> Iterator[Row]:

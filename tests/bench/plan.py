@@ -85,6 +85,7 @@ class Part(StrEnum):
     STORE = "store"
     LIBRARY = "library"
     CALLS = "calls"
+    EVERYDAY = "everyday"
     PATRONI = "patroni"
     OTHERS = "others"
     SERVICES = "services"
@@ -93,7 +94,16 @@ class Part(StrEnum):
     BYSTANDERS = "bystanders"
 
 
-PYTHON_PARTS = (Part.CHECK, Part.DURABLE, Part.STORE, Part.LIBRARY, Part.CALLS, Part.OTHERS, Part.PAUSE)
+PYTHON_PARTS = (
+    Part.CHECK,
+    Part.DURABLE,
+    Part.STORE,
+    Part.LIBRARY,
+    Part.CALLS,
+    Part.EVERYDAY,
+    Part.OTHERS,
+    Part.PAUSE,
+)
 """The parts whose runs are in tests.bench.workloads."""
 
 
@@ -220,7 +230,7 @@ QUICK = Effort(
     curve_rounds=1,
     parts=frozenset(Part)
     - {Part.CHECK, Part.SERVICES, Part.COPIES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS, Part.PATRONI}
-    - {Part.LINES, Part.CALLS, Part.BYSTANDERS},
+    - {Part.LINES, Part.CALLS, Part.EVERYDAY, Part.BYSTANDERS},
 )
 """A two-minute smoke test. Its figures are too noisy to use."""
 

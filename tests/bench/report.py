@@ -19,6 +19,7 @@ from tests.bench.library_rows import (
     asyncio_rows,
     call_rows,
     durable_job_rows,
+    everyday_rows,
     fixed_cost_rows,
     slowest_cluster_rows,
     stream_rows,
@@ -142,6 +143,8 @@ def _details(measured: Measured, machine: Mapping[str, object]) -> list[str]:
         lines += ["## CPG throughput by client library", "", *table(STOCK, OURS, found), ""]
     if found := list(call_rows(measured)):
         lines += ["## Python clients", "", *table("peer", OURS, found), ""]
+    if found := list(everyday_rows(measured)):
+        lines += ["## Everyday operations on encrypted knet", "", *table("base", OURS, found), ""]
     if found := list(service_rows(measured)):
         few, many = (f"{count} services" for count in services.COUNTS)
         lines += ["## AMF's CPU time in the simulator", "", *table(few, many, found), ""]
@@ -346,6 +349,7 @@ def write(directory: Path, measured: Measured, effort: Effort, described: Mappin
         "asyncio": [stored("counterpart", "call", row) for row in asyncio_rows(measured)],
         "libraries": [stored(STOCK, OURS, row) for row in stream_rows(measured)],
         "calls": [stored("peer", OURS, row) for row in call_rows(measured)],
+        "everyday": [stored("base", OURS, row) for row in everyday_rows(measured)],
         "problems": measured.problems,
         "records": [asdict(record) for record in measured.records],
     }

@@ -221,6 +221,7 @@ class Bench:
                 continue
             checkout = self._effort.beside if kind in (BEFORE, ON_KNET[BEFORE]) else None
             setup = {"defaults": part is Part.PAUSE, "single": part is Part.CALLS}
+            setup["encrypted"] = part is Part.EVERYDAY
             try:
                 if kind == PREVIOUS:
                     checkout = released.optimised()

@@ -125,16 +125,22 @@ def missing(kind: str) -> str:
 
 
 def start(
-    kind: str, directory: Path, *, defaults: bool = False, checkout: Path | None = None, single: bool = False
+    kind: str,
+    directory: Path,
+    *,
+    defaults: bool = False,
+    checkout: Path | None = None,
+    single: bool = False,
+    encrypted: bool = False,
 ) -> contextlib.AbstractContextManager[System]:
     """Run a cluster. With `defaults`, aisexec has the files of `aisctl init` instead of SETTINGS.
 
-    With `single`, Redis has no replicas.
+    With `single`, Redis has no replicas. With `encrypted`, aisexec uses encrypted knet.
     """
     if kind in PEERS:
         return _peer(kind, directory, single)
     settings = dataclasses.replace(SETTINGS, checkout=checkout)
-    if kind in ON_KNET.values():
+    if encrypted or kind in ON_KNET.values():
         totem = {**settings.totem, **encryption(directory)}
         settings = dataclasses.replace(settings, transport="knet", totem=totem)
     return _aisexec(directory, defaults, settings)

@@ -6,7 +6,17 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from tests.bench import call_costs, check_perf, durable, durable_jobs, grpc_calls, library, others, pause
+from tests.bench import (
+    call_costs,
+    check_perf,
+    durable,
+    durable_jobs,
+    everyday,
+    grpc_calls,
+    library,
+    others,
+    pause,
+)
 from tests.bench.counts import Figures
 from tests.bench.plan import CHECKS, ETCD, NATS, ON_KNET, PAUSE, PREVIOUS, REDIS, Effort, Part
 from tests.bench.systems import System
@@ -52,6 +62,11 @@ def _call_cost(call: call_costs.Call) -> Workload:
     return Workload(Part.CALLS, call.name, peers, partial(call_costs.measure, call))
 
 
+def _everyday(load: everyday.Load) -> Workload:
+    peers = () if load.is_listing else (REDIS,)
+    return Workload(Part.EVERYDAY, load.name, peers, partial(everyday.measure, load))
+
+
 GRPC_WORKLOADS = (
     *(_grpc(call, count) for call in grpc_calls.CALLS for count in grpc_calls.IN_FLIGHT),
     _grpc("put", 1, grpc_calls.CONNECTIONS),
@@ -72,6 +87,7 @@ WORKLOADS = (
     Workload(Part.LIBRARY, library.ASYNCIO, (), library.measure_asyncio),
     Workload(Part.LIBRARY, library.PYTHON_STREAM, (), library.measure_stream),
     *map(_call_cost, call_costs.CALLS),
+    *map(_everyday, everyday.LOADS),
     *map(_queue, others.SENDERS),
     *(_jobs(workers, batch) for workers, batch in others.JOBS),
     *map(_locks, others.LOCKERS),
@@ -87,8 +103,8 @@ def selected(effort: Effort, part: Part) -> dict[str, list[Workload]]:
     for workload in WORKLOADS:
         if workload.part is part and effort.selects(part, workload.name):
             has_previous = any(workload.name == one.name for one in (*GRPC_WORKLOADS, DURABLE_JOBS))
-            previous = (PREVIOUS,) if has_previous and not effort.alone else ()
-            has_knet = effort.transport == "knet" and part is not Part.PAUSE
+            previous = (PREVIOUS,) if (has_previous or part is Part.EVERYDAY) and not effort.alone else ()
+            has_knet = effort.transport == "knet" and part not in (Part.PAUSE, Part.EVERYDAY)
             on_knet = [ON_KNET[version] for version in effort.versions] if has_knet else []
             for kind in (*workload.peers[:most], *previous, *effort.versions, *on_knet):
                 found.setdefault(kind, []).append(workload)

@@ -11,8 +11,9 @@ import pytest
 
 from aisexec_tools.bench.figures import BenchError
 from libais.errors import TryAgainError
-from tests.bench import check_perf, grpc_calls, pause, report, systems, workloads
+from tests.bench import check_perf, everyday, grpc_calls, pause, report, systems, workloads
 from tests.bench.__main__ import parse
+from tests.bench.library_rows import everyday_rows
 from tests.bench.plan import (
     BEFORE,
     CHECKS,
@@ -37,7 +38,7 @@ def started(monkeypatch):
     kinds = []
     rates = itertools.cycle((100.0, 900.0, 200.0))
 
-    def start(kind, directory, defaults, checkout, single):
+    def start(kind, directory, defaults, checkout, single, encrypted):
         kinds.append(kind)
         return contextlib.nullcontext(kind)
 
@@ -98,6 +99,21 @@ def test_the_whole_check_runs_by_default_but_not_in_a_quick_run():
     assert names() == names("--quick", "--only", "check") == list(CHECKS.values())
     assert names("--named", "load l") == [CHECKS["l"]]
     assert names("--quick") == names("--summary") == []
+
+
+def test_each_everyday_load_is_compared_with_one_that_is_measured():
+    assert len({load.name for load in everyday.LOADS}) == len(everyday.LOADS)
+    assert {everyday.comparison(load).load for load in everyday.LOADS} <= {*everyday.LOADS}
+
+
+def test_an_everyday_row_has_the_base_that_its_goal_names():
+    times = {(OURS, "put"): 100.0, (OURS, "put_ttl"): 140.0, (PREVIOUS, "put"): 95.0}
+    measured = Measured()
+    for (kind, operation), cpu in times.items():
+        name = everyday.Load(operation, everyday.THREADS, 1, 100).name
+        measured.records.append(Record(1, kind, 3, Part.EVERYDAY, name, 0, {"cpu": cpu}))
+    rows = [(row.base.median, row.ours.median, row.verdict) for row in everyday_rows(measured)]
+    assert rows == [(95.0, 100.0, "yes"), (100.0, 140.0, "no")]
 
 
 def test_grpc_errors_do_not_count_as_answered_calls():
