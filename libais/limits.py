@@ -26,6 +26,8 @@ ANSWER_MARGIN: Final = 2.0
 
 # The lock names that a handle keeps open for later locks.  The least recently used one is closed first.
 IDLE_LOCK_NAMES_MAX: Final = 128
+# At that limit, a handle closes this many with one request.
+LOCK_NAMES_CLOSED_AT_ONCE: Final = 16
 
 # The calls of finalizers that wait for the library's thread.
 POSTPONED_CALLS_MAX: Final = 100_000

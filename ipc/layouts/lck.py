@@ -10,17 +10,21 @@ process.  If the WAIT's connection closes, the lock request is cancelled.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import IntEnum, IntFlag
 from types import MappingProxyType
 from typing import Annotated, Final
 
 from aisexec_ipc.layout import I64, U32, U64, Layout, Nested
 from aisexec_ipc.layouts.calls import Call
-from aisexec_ipc.layouts.headers import REQUEST_HEADER, WideI32
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RequestHeader, WideI32
 from aisexec_ipc.layouts.sa import SA_NAME, SaName
 from aisexec_ipc.structure import NamedTuple
 
 SERVICE_NAME: Final = "lck"
+
+BATCH_MAX: Final = 256
+"""The number of requests in one BATCH."""
 
 
 class LckRequest(IntEnum):
@@ -38,6 +42,12 @@ class LckRequest(IntEnum):
     RESOURCE_OPEN_ASYNC = 9
     LOCK_ASYNC = 10
     UNLOCK_ASYNC = 11
+    BATCH = 12
+    """A header, followed by whole LOCK_ASYNC, UNLOCK and RESOURCE_CLOSE requests, which run in order.
+
+    The response is a header, followed by one byte for each request: the error of its own response.  A daemon
+    of 1.13.0 answers INVALID_PARAM.
+    """
 
 
 class LckNotice(IntEnum):
@@ -128,6 +138,9 @@ class LckLockRequest(NamedTuple):
     GRANTED follows with the result.
     `thread` identifies the requesting thread within its program.  `signal` is passed to the holder in
     WAITED_FOR.  `timeout` is in nanoseconds.
+
+    The resource's name may follow.  Unless `resource` is open, the daemon then opens it, and creates it if
+    necessary.  A request that it refuses at once opens nothing.  A daemon of 1.13.0 ignores the name.
     """
 
     id: WideI32
@@ -304,5 +317,13 @@ CALLS = MappingProxyType(
         LckRequest.RESOURCE_OPEN_ASYNC: Call(LCK_OPEN_REQUEST),
         LckRequest.LOCK_ASYNC: Call(LCK_LOCK_REQUEST),
         LckRequest.UNLOCK_ASYNC: Call(LCK_UNLOCK_REQUEST),
+        LckRequest.BATCH: Call(REQUEST_HEADER),
     }
 )
+
+
+def pack_batch(requests: Sequence[bytes]) -> bytes:
+    """Return the BATCH request that carries `requests`."""
+    assert len(requests) <= BATCH_MAX
+    body = b"".join(requests)
+    return REQUEST_HEADER.pack(RequestHeader(LckRequest.BATCH, REQUEST_HEADER.size + len(body))) + body

@@ -101,9 +101,12 @@ class Lock(Closing):
 
     async def aclose(self) -> None:
         """Release the lock from asyncio.  It is released even if the task is cancelled meanwhile."""
-        if self._lock._release_briefly():
-            self._session.granted.discard(self._lock)
-        else:
+        try:
+            is_released = await self._lock._release_without_thread()
+        finally:
+            if self._lock.released:
+                self._session.granted.discard(self._lock)
+        if not is_released:
             await super().aclose()
 
     release = close

@@ -48,7 +48,6 @@ from aisexec_ipc.layouts.lck import (
     LCK_WAIT_REQUEST,
     SERVICE_NAME,
     LckFreeRequest,
-    LckGrantedNotice,
     LckListRequest,
     LckNotice,
     LckRequest,
@@ -58,6 +57,7 @@ from aisexec_ipc.layouts.lck import (
 )
 from aisexec_ipc.layouts.sa import NAME_MAX
 from aisexec_ipc.waiting import GeventWaiter, Waiter, poll_now
+from libais._common import send_check
 from libais._common.changes import run_under
 from libais._common.finalizers import postponable_ending, postponed
 from libais._common.finalizing import finalizing
@@ -65,7 +65,7 @@ from libais._common.held_locks import held_locks
 from libais._common.listings import Listings
 from libais._common.node_probe import node_probe
 from libais._common.owners import current_owner
-from libais._common.sa_types import NANOSECONDS, Name, decode, encode, packed_name
+from libais._common.sa_types import Name, decode, encode, packed_name
 from libais._common.threads import cancellable, finished, in_thread, threaded, threaded_list
 from libais._common.types import Dispatch
 from libais._common.waiting_calls import WaitingHandle
@@ -81,6 +81,7 @@ from libais.errors import (
     from_code,
     from_os_error,
 )
+from libais.lck._batcher import Batcher
 from libais.lck._brief_call import BriefCall, can_call_briefly
 from libais.lck._codec import (
     LEASE_QUERY,
@@ -89,14 +90,17 @@ from libais.lck._codec import (
     lock_request,
     refusal,
     seconds_left,
+    time_until,
     unlock_request,
 )
 from libais.lck._idle import IdleResources
 from libais.lck._lease import LeaseWatch
 from libais.lck._lease_connection import LeaseConnection
 from libais.lck._locks import Leadership, Lock, Lost, give_up
-from libais.lck._resources import close_retired, provide_resource
+from libais.lck._resources import assign_resource, close_retired, open_resource, with_resource
+from libais.lck._threads import acquire_in_batch, release_in_batch
 from libais.lck._types import DeadlockError, LockedError, Mode, Taken
+from libais.lck._waiters import Waiters
 from libais.lck._watch import Watch
 from libais.limits import RETRY_PAUSE_MAX, SHORT_MESSAGE_SIZE
 
@@ -106,7 +110,7 @@ if TYPE_CHECKING:
     from libais.lck._greenlets import GreenletWaiters
     from libais.lck._leaders import Leader, LeaderValues
     from libais.lck._pending import PendingLock
-    from libais.lck._waiters import Waiters
+    from libais.lck._tasks import TaskCalls
 
 __all__ = [
     "DeadlockError",
@@ -169,10 +173,12 @@ class Handle(WaitingHandle[Lost]):
         """One for each thread or task that waits for an event."""
         self._has_unread = False
         """True while only the library has seen a loss, when it read for waiting tasks or before a change."""
-        self._waiters: Waiters | None = None
+        self._waiters = Waiters()
+        self._task_calls: TaskCalls | None = None
         self._advising: Future[str | None] | None = None
         """The newest search for the cause of a timeout.  The tasks that time out together share it."""
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
+        self._batcher = Batcher(self._connection, self._idle, self._locks)
         self._lease = LeaseWatch(self, self._waiter)
         self._lease_connection = LeaseConnection(self._connection, self._waiting._connect, self._waiter)
         self._probe = node_probe(self._waiter)
@@ -235,26 +241,37 @@ class Handle(WaitingHandle[Lost]):
 
     def _acquire(self, lock: Lock, timeout: float | None, owner: int) -> None:
         lock._owner = owner
-        provide_resource(self, lock)
-        greenlets = self._greenlets if timeout is None or timeout > 0 else None
-        is_queued = greenlets is not None
+        may_wait = timeout is None or timeout > 0
+        greenlets = self._greenlets if may_wait else None
+        is_queued = False
+        left = timeout
 
         def wait_for(ticket: int) -> bytes:
             nonlocal is_queued
             is_queued = True
             return LCK_WAIT_REQUEST.pack(LckWaitRequest(LckRequest.WAIT, LCK_WAIT_REQUEST.size, ticket))
 
+        def send(name: bytes) -> tuple[int, int]:
+            nonlocal is_queued
+            if greenlets is not None:
+                is_queued = True
+                return greenlets.acquire(self, lock, left, name)
+            request = lock_request(LckRequest.LOCK, lock, left, name)
+            outcome, _ = self._resolve(LOCK_CALL, request, LCK_LOCK_RESPONSE, wait_for)
+            return outcome.status, outcome.number
+
         # Another thread may read the notice of the loss before this one has read the grant.
         self._locks[lock.id] = lock
         try:
             if self._abandoned or postponed.calls:
                 self._unlock_abandoned(lock.name)
-            if greenlets is not None:
-                status, number = greenlets.acquire(self, lock, timeout)
-            else:
-                request = lock_request(LckRequest.LOCK, lock, owner, timeout)
-                outcome, _ = self._resolve(LOCK_CALL, request, LCK_LOCK_RESPONSE, wait_for)
-                status, number = outcome.status, outcome.number
+            self._batcher.note_request(lock)
+            result = None
+            if may_wait and self._shares_requests() and assign_resource(self, lock) is not None:
+                is_queued, end = True, None if timeout is None else time.monotonic() + timeout
+                result = acquire_in_batch(self, lock, end)
+                is_queued, left = False, time_until(end)
+            status, number = result or with_resource(self, lock, send)
         except TimedOutError:
             if greenlets is None:  # otherwise the timeout may not be the daemon's
                 self._discard(lock)
@@ -274,57 +291,24 @@ class Handle(WaitingHandle[Lost]):
         if self._lease.on_granted():
             self._lease.settle()
 
+    def _shares_requests(self) -> bool:
+        """Return True if the calling thread uses a batch.  A change checks its locks at each own request."""
+        return self._batcher.is_crowded and send_check.current.get() is None
+
     async def _alock(self, kind: type[L], name: Name, mode: Mode, timeout: float | None, owner: int) -> L:
-        from libais.lck._waiters import NotTakenError
+        from libais.lck import _tasks  # imported late, because it loads asyncio
 
         if timeout is not None and timeout <= 0:  # it waits for no other program
             return await cancellable(lambda: self._lock(kind, name, mode, timeout, owner), kind.release)
         self._check_open(LOCK_CALL)
         lock = kind(self, next(self._numbers), 0, encode(name), mode, 0)
         lock._owner = owner
-        waiters = self._waiters or self._task_waiters()
-        brief = BriefCall(self._connection)
-        end = None if timeout is None else time.monotonic() + timeout
-
-        def request_briefly() -> bool:
-            if self._abandoned or postponed.calls:
-                return False
-            if not can_call_briefly(self._connection) or not self._idle.lend(lock):
-                return False
-            self._locks[lock.id] = lock
-            return brief.run(lock_request(LckRequest.LOCK_ASYNC, lock, owner, timeout))
-
-        def request() -> None:
-            if brief.settle():
-                return
-            if not lock._resource:
-                provide_resource(self, lock)
-            self._locks[lock.id] = lock
-            self._unlock_abandoned(lock.name)
-            left = None if end is None else max(end - time.monotonic(), 1 / NANOSECONDS)  # 0 means NO_QUEUE
-            self._request(LOCK_CALL, lock_request(LckRequest.LOCK_ASYNC, lock, owner, left))
-
-        def accept(notice: LckGrantedNotice) -> Callable[[], None] | None:
-            if notice.error != CsError.OK or notice.status != LckStatus.GRANTED:
-                return None
-            lock.number = notice.number
-            return self._lease.settle if self._lease.on_granted() else None
-
         try:
-            notice = await waiters.acquire(
-                lock.id,
-                request_briefly,
-                request,
-                accept,
-                lambda: self._withdraw(lock),
-                self._read_notices,
-                bool(self._watches),
-                timeout,
-            )
+            notice = await _tasks.TaskRequest(self, self._calls_of_tasks(), lock, timeout).run()
         except BaseException as error:
             if lock.id in self._locks:
                 self._abandoned.add(lock.id)
-            if isinstance(error, NotTakenError):
+            if isinstance(error, _tasks.NotTakenError):
                 raise _timed_out(lock.name, timeout, await self._atimeout_advice()) from None
             raise
         if notice.error == CsError.OK and notice.status == LckStatus.GRANTED:
@@ -337,18 +321,13 @@ class Handle(WaitingHandle[Lost]):
             raise from_code(notice.error, LOCK_CALL)
         raise refusal(lock.name, notice.status, self._waiter)
 
-    def _task_waiters(self) -> Waiters:
-        from libais.lck._waiters import Waiters  # imported late, because it loads asyncio
+    def _calls_of_tasks(self) -> TaskCalls:
+        if (calls := self._task_calls) is None:
+            from libais.lck._tasks import TaskCalls
 
-        with self._dispatch_lock:
-            waiters = self._waiters = self._waiters or Waiters()
-        return waiters
-
-    def _withdraw(self, lock: Lock) -> None:
-        """Cancel a task's request, or release the lock that it has been granted."""
-        if lock.id in self._locks:
-            self._unlock_eventually(lock.id)
-        self._discard(lock)
+            with self._dispatch_lock:
+                calls = self._task_calls = self._task_calls or TaskCalls()
+        return calls
 
     def _discard(self, lock: Lock) -> None:
         """Forget a lock that the program has not got."""
@@ -373,16 +352,24 @@ class Handle(WaitingHandle[Lost]):
         held_locks.remove(lock)
         self._locks.pop(lock.id, None)
         if lock._resource and not self.closed:
-            self._request_unlock(lock.id)
+            if not (self._shares_requests() and release_in_batch(self, lock)):
+                self._request_unlock(lock.id)
             self._idle.reclaim(lock)
 
     def _release_briefly(self, lock: Lock) -> bool:
         held_locks.remove(lock)
         self._locks.pop(lock.id, None)
-        if can_call_briefly(self._connection) and BriefCall(self._connection).run(unlock_request(lock.id)):
+        if self._batcher.is_crowded or not can_call_briefly(self._connection):
+            return False
+        if is_released := BriefCall(self._connection).run(unlock_request(lock.id)):
             self._idle.reclaim(lock)
-            return True
-        return False
+        return is_released
+
+    async def _arelease(self, lock: Lock) -> bool:
+        """Continue `_release_briefly` in a batch.  Return False if a thread must do so instead."""
+        from libais.lck import _tasks
+
+        return self._batcher.is_usable and await _tasks.arelease_in_batch(self, self._calls_of_tasks(), lock)
 
     def _release_later(self, lock: Lock) -> None:
         held_locks.remove(lock)
@@ -399,6 +386,7 @@ class Handle(WaitingHandle[Lost]):
             self._waiter.sleep(RETRY_PAUSE_MAX)
 
     def _request_unlock(self, number: int) -> None:
+        self._batcher.wait_for_answer(number)
         try:  # noqa: SIM105 - contextlib.suppress costs three calls in every release
             self._request("saLckResourceUnlock", unlock_request(number))
         except (NotExistError, LibraryError, BadHandleError):
@@ -543,6 +531,9 @@ class Handle(WaitingHandle[Lost]):
         self._set_all_lost()
         if hasattr(self, "_probe"):
             self._lease_connection.close()
+            self._batcher.close()
+            if self._task_calls is not None:
+                self._task_calls.close()
             self._probe.remove_owner(self)
         if getattr(self, "_values", None) is not None:
             self._leaders().close()
@@ -583,7 +574,7 @@ class Handle(WaitingHandle[Lost]):
         """Release orphan locks on `name` that C programs took with SA_LCK_LOCK_ORPHAN (saLckLockPurge)."""
         borrower = Lock(self, 0, 0, encode(name), Mode.EXCLUSIVE, 0)
         with Finally(self._idle.reclaim, borrower):
-            provide_resource(self, borrower)
+            open_resource(self, borrower)
             request = LckResourceRequest(LckRequest.PURGE, LCK_RESOURCE_REQUEST.size, borrower._resource)
             self._request("saLckLockPurge", LCK_RESOURCE_REQUEST.pack(request))
 
@@ -698,9 +689,10 @@ class Handle(WaitingHandle[Lost]):
     def _decode(self, message: bytes) -> Lost | None:
         kind = RESPONSE_HEADER.unpack(message).id
         if kind == LckNotice.GRANTED:
-            for waiters in self._waiters, self._greenlets:
-                if waiters is not None:
-                    waiters.notify(LCK_GRANTED_NOTICE.unpack(message))
+            notice = LCK_GRANTED_NOTICE.unpack(message)
+            self._waiters.notify(notice)
+            if self._greenlets is not None:
+                self._greenlets.notify(notice)
         if kind != LckNotice.LOST:
             return None
         lock = self._locks.get(LCK_LOST_NOTICE.unpack(message).lock)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import sys
+import time
 from typing import Final
 
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RequestHeader
@@ -12,6 +13,7 @@ from aisexec_ipc.layouts.lck import (
     LCK_LISTED,
     LCK_LOCK_REQUEST,
     LCK_LOCK_RESPONSE,
+    LCK_RESOURCE_REQUEST,
     LCK_UNLOCK_REQUEST,
     LckFlag,
     LckHolding,
@@ -20,7 +22,7 @@ from aisexec_ipc.layouts.lck import (
 )
 from aisexec_ipc.layouts.sa import name_of
 from aisexec_ipc.waiting import GeventWaiter, Waiter
-from libais._common.sa_types import to_time
+from libais._common.sa_types import NANOSECONDS, to_time
 from libais.errors import CsException
 from libais.lck._locks import Lock
 from libais.lck._types import DeadlockError, LockedError, Mode, Taken
@@ -35,12 +37,25 @@ UNPATCHED: Final = (
 LEASE_QUERY: Final = REQUEST_HEADER.pack(RequestHeader(LckRequest.LIMIT_GET, REQUEST_HEADER.size))
 
 
-def lock_request(kind: LckRequest, lock: Lock, owner: int, timeout: float | None, flags: int = 0) -> bytes:
-    """Return the request for a lock.  With a timeout of 0, the daemon does not queue it."""
+def time_until(end: float | None) -> float | None:
+    """Return the timeout of a request that ends at a monotonic time.  It is never 0, which means NO_QUEUE."""
+    return None if end is None else max(end - time.monotonic(), 1 / NANOSECONDS)
+
+
+def lock_request(kind: LckRequest, lock: Lock, timeout: float | None, name: bytes, flags: int = 0) -> bytes:
+    """Return the request for a lock.  With a timeout of 0, the daemon does not queue it.
+
+    name: the lock's name if the request may have to open the resource, and otherwise empty.
+    """
     if timeout is not None and timeout <= 0:
         flags |= LckFlag.NO_QUEUE
-    fields = lock._resource, lock.id, owner, 0, to_time(timeout), lock.mode, flags
-    return LCK_LOCK_REQUEST.struct.pack(kind, LCK_LOCK_REQUEST.size, *fields)
+    fields = lock._resource, lock.id, lock._owner, 0, to_time(timeout), lock.mode, flags
+    return LCK_LOCK_REQUEST.struct.pack(kind, LCK_LOCK_REQUEST.size + len(name), *fields) + name
+
+
+def close_request(number: int) -> bytes:
+    """Return the request that closes the resource with this number."""
+    return LCK_RESOURCE_REQUEST.struct.pack(LckRequest.RESOURCE_CLOSE, LCK_RESOURCE_REQUEST.size, number)
 
 
 def unlock_request(number: int) -> bytes:

@@ -10,9 +10,8 @@ from aisexec_ipc._cleanup import Finally
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.lck import LCK_LOCK_RESPONSE, LckFlag, LckGrantedNotice, LckRequest, LckStatus
 from libais._common.gate import Gate
-from libais._common.sa_types import NANOSECONDS
 from libais.errors import BadFlagsError, CsException, TryAgainError, from_code
-from libais.lck._codec import LOCK_CALL, lock_request
+from libais.lck._codec import LOCK_CALL, lock_request, time_until
 from libais.lck._locks import Lock
 from libais.lck._watch import READER_DELAY
 
@@ -51,17 +50,15 @@ class GreenletWaiters:
         self._readers: dict[object, Greenlet[..., None]] = {}
         """By hub, because the hub of another thread may stop running."""
 
-    def acquire(self, handle: Handle, lock: Lock, timeout: float | None) -> tuple[int, int]:
+    def acquire(self, handle: Handle, lock: Lock, timeout: float | None, name: bytes) -> tuple[int, int]:
         """Return the status and the fencing token of a request.  After an error, the caller withdraws it."""
-        began = time.monotonic()
-        if not self._requests and (number := _try_lock(handle, lock, timeout)):
+        end = None if timeout is None else time.monotonic() + timeout
+        if not self._requests and (number := _try_lock(handle, lock, timeout, name)):
             return LckStatus.GRANTED, number
-        if timeout is not None:
-            timeout = max(began + timeout - time.monotonic(), 1 / NANOSECONDS)  # 0 means NO_QUEUE
         request = _Request(Gate(handle._waiter.lock()), self._get_hub())
         with Finally(self._requests.pop, lock.id, None):
             self._requests[lock.id] = request
-            handle._request(LOCK_CALL, lock_request(LckRequest.LOCK_ASYNC, lock, lock._owner, timeout))
+            handle._request(LOCK_CALL, lock_request(LckRequest.LOCK_ASYNC, lock, time_until(end), name))
             if request.outcome is None and handle._watches and not self._readers:
                 request.gate.wait(READER_DELAY)
             while (outcome := request.outcome) is None:
@@ -97,9 +94,9 @@ class GreenletWaiters:
             request.gate.wake()
 
 
-def _try_lock(handle: Handle, lock: Lock, timeout: float | None) -> int:
+def _try_lock(handle: Handle, lock: Lock, timeout: float | None, name: bytes) -> int:
     """Return the fencing token of a free lock, or 0.  This costs less than a notice."""
-    request = lock_request(LckRequest.LOCK, lock, lock._owner, timeout, TRY_FLAGS)
+    request = lock_request(LckRequest.LOCK, lock, timeout, name, TRY_FLAGS)
     try:
         outcome = LCK_LOCK_RESPONSE.unpack(handle._request(LOCK_CALL, request, retry_for=0.0))
     except (TryAgainError, BadFlagsError):  # a daemon of release 1.9.0 does not know TIMED

@@ -1,9 +1,11 @@
-"""The lock resources that a handle keeps open, because opening one costs a round trip on the ring."""
+"""The lock resources that a handle keeps open, because opening and closing one each cost a message."""
 
 from __future__ import annotations
 
 import threading
 from typing import Protocol
+
+from libais.limits import IDLE_LOCK_NAMES_MAX, LOCK_NAMES_CLOSED_AT_ONCE
 
 
 class Borrower(Protocol):
@@ -49,6 +51,21 @@ class IdleResources:
         with self._lock:
             while name in self._numbers:
                 self._retire_last(name)
+
+    def retire_from(self, lock: Borrower) -> None:
+        """Move the resource of `lock` to `retired`."""
+        with self._lock:
+            self.retired[lock._resource], lock._resource = lock.name, 0
+
+    @property
+    def is_full(self) -> bool:
+        """True if a new name needs `make_room`."""
+        return self._count >= IDLE_LOCK_NAMES_MAX
+
+    def make_room(self) -> None:
+        """At the limit, move the least recently used resources to `retired`."""
+        if self.is_full:
+            self.retire_surplus(IDLE_LOCK_NAMES_MAX - LOCK_NAMES_CLOSED_AT_ONCE)
 
     def retire_surplus(self, keep: int) -> None:
         """Move all but the `keep` most recently used resources to `retired`."""

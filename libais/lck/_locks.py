@@ -159,9 +159,13 @@ class Lock:
         self._needs_unlock = not self._handle._release_briefly(self)
         return not self._needs_unlock
 
+    async def _release_without_thread(self) -> bool:
+        """Try to release the lock by a brief call or in a batch.  Return False as `_release_briefly` does."""
+        return self._release_briefly() or (self._needs_unlock and await self._handle._arelease(self))
+
     async def arelease(self) -> None:
         """Release the lock from asyncio.  It is released even if the task is cancelled meanwhile."""
-        if not self._release_briefly():
+        if not await self._release_without_thread():
             await to_completion(self.release)
 
     @on_failure(_abandon)

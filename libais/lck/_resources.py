@@ -1,60 +1,103 @@
 """Opens and closes a handle's lock resources.  `_idle.py` keeps them between two locks.
 
+A lock request that carries its name opens the resource itself.  The daemon may refuse such a request, so a
+number can stand for a resource that is not open.  The next request for it then opens another.
+
 These functions take the handle as an argument.  A reference to it would keep a dropped handle connected.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import contextlib
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from aisexec_ipc.layouts.lck import (
+    BATCH_MAX,
     LCK_OPEN_REQUEST,
-    LCK_RESOURCE_REQUEST,
     LckOpenFlag,
     LckOpenRequest,
     LckRequest,
-    LckResourceRequest,
+    pack_batch,
 )
+from aisexec_ipc.layouts.sa import NAME_MAX
 from libais._common.sa_types import decode, packed_name
-from libais.errors import BadHandleError, CsException, NoResourcesError
+from libais.errors import AccessError, BadHandleError, CsException, InvalidParamError, NoResourcesError
+from libais.lck._codec import close_request
 from libais.lck._locks import Lock
-from libais.limits import IDLE_LOCK_NAMES_MAX
 
 if TYPE_CHECKING:
     from libais.lck import Handle
 
+CLOSE_CALL: Final = "saLckResourceClose"
 
-def provide_resource(handle: Handle, lock: Lock) -> None:
-    """Give `lock` an idle open resource for its name, opening one if necessary."""
-    if handle._idle.lend(lock):
-        return
-    _close_idle(handle, keep=IDLE_LOCK_NAMES_MAX - 1)
+T = TypeVar("T")
+
+
+def assign_resource(handle: Handle, lock: Lock) -> bytes | None:
+    """Give `lock` a resource without a call.  Return None if only `open_resource` can do that.
+
+    Otherwise return what the request must carry: the name, or nothing for an idle resource.
+    """
+    if not lock._resource and handle._idle.lend(lock):
+        return b""
+    if handle._batcher.is_daemon_old:
+        return b"" if lock._resource else None
+    if not 0 < len(lock.name) <= NAME_MAX:
+        return None
+    lock._resource = lock._resource or next(handle._numbers)
+    return lock.name
+
+
+def with_resource(handle: Handle, lock: Lock, send: Callable[[bytes], T]) -> T:
+    """Give `lock` a resource, and request it through `send`, which gets what the request must carry."""
+    name = assign_resource(handle, lock)
+    if name is not None:
+        try:
+            if name:
+                handle._idle.make_room()
+                close_retired(handle)
+            return send(name)
+        except BadHandleError:
+            if handle.closed:
+                raise
+            if name:
+                handle._batcher.is_daemon_old = True
+        except NoResourcesError:
+            if not name:
+                raise
+        handle._idle.retire_from(lock)
+    open_resource(handle, lock)
+    return send(b"")
+
+
+def open_resource(handle: Handle, lock: Lock) -> None:
+    """Open a resource for `lock` in a call of its own.  At a limit, close the idle ones first."""
+    handle._idle.make_room()
+    close_retired(handle)
     while True:
         try:
             _open(handle, lock)
             return
         except NoResourcesError as error:
-            if not _close_idle(handle, keep=0):
+            handle._idle.retire_surplus(keep=0)
+            if not close_retired(handle):
+                used = sum(bool(one._resource) for one in handle._locks.copy().values())
                 raise NoResourcesError(
                     error.what,
                     advice=f"cannot lock {decode(lock.name)!r}: too many lock names are in use, "
-                    f"{len(handle._locks)} of them on this handle (limits: lck.opens and lck.resources)",
+                    f"{used} of them on this handle (limits: lck.opens and lck.resources)",
                 ) from None
 
 
 def close_retired(handle: Handle) -> bool:
     """Close the resources that are no longer wanted.  Return True if there were any."""
     numbers = list(handle._idle.retired)
-    for number in numbers:
-        _close(handle, number)
-        handle._idle.retired.pop(number, None)
+    for start in range(0, len(numbers), BATCH_MAX):
+        _close(handle, group := numbers[start : start + BATCH_MAX])
+        for number in group:
+            handle._idle.retired.pop(number, None)
     return bool(numbers)
-
-
-def _close_idle(handle: Handle, keep: int) -> bool:
-    """Close all but `keep` idle resources.  Return True if there were more."""
-    handle._idle.retire_surplus(keep)
-    return close_retired(handle)
 
 
 def _open(handle: Handle, lock: Lock) -> None:
@@ -77,9 +120,14 @@ def _open(handle: Handle, lock: Lock) -> None:
         raise
 
 
-def _close(handle: Handle, number: int) -> None:
-    request = LckResourceRequest(LckRequest.RESOURCE_CLOSE, LCK_RESOURCE_REQUEST.size, number)
-    try:
-        handle._request("saLckResourceClose", LCK_RESOURCE_REQUEST.pack(request))
-    except BadHandleError:
-        handle._check_open("saLckResourceClose")  # otherwise the resource was not open
+def _close(handle: Handle, numbers: list[int]) -> None:
+    requests = list(map(close_request, numbers))
+    if len(requests) > 1 and not handle._batcher.is_daemon_old:
+        with contextlib.suppress(InvalidParamError, AccessError):  # single requests outlast a user's right
+            handle._request(CLOSE_CALL, pack_batch(requests))
+            return
+    for request in requests:
+        try:
+            handle._request(CLOSE_CALL, request)
+        except BadHandleError:
+            handle._check_open(CLOSE_CALL)  # otherwise the resource was not open

@@ -17,6 +17,7 @@ import faulthandler
 import gc
 import itertools
 import logging
+import math
 import threading
 import time
 from unittest import mock
@@ -186,6 +187,13 @@ def take_lock(program):
         program.cluster.kv.put(f"{program.name}/key", b"")
 
 
+def lock_in_a_batch(program):
+    batcher = program.cluster._session.locks.current()._batcher
+    batcher._crowded_until = math.inf
+    take_lock(program)
+    batcher._crowded_until = 0.0
+
+
 def lead(program):
     program.cluster.leader(f"{program.name}-free", b"", PATIENCE).release()
 
@@ -228,7 +236,8 @@ def use_asyncio(program):
 CALLS = {
     call.__name__: call
     for call in (
-        get_setting, take_lock, lead, use_queue, share_request, use_handles, set_own_variable, use_asyncio,
+        get_setting, take_lock, lock_in_a_batch, lead, use_queue, share_request, use_handles,
+        set_own_variable, use_asyncio,
     )
 }  # fmt: skip
 

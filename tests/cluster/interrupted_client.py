@@ -145,6 +145,13 @@ def lock_with_new_name(client):
 
 
 @case
+def lock_in_a_batch(client):
+    name, client.locks._batcher._crowded_until = client.unique(), math.inf
+    yield block(client.cluster.lock, name)
+    client.assert_free(name)
+
+
+@case
 def lock_after_waiting(client):
     held, waiting = client.other.lock(client.name), client.locks._waiting
 

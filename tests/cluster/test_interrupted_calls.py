@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import itertools
+import math
 import subprocess
 import sys
 import types
@@ -106,6 +107,11 @@ def lock(client, run):
     client.other.lock(client.name, TIMEOUT).release()
 
 
+def lock_in_a_batch(client, run):
+    client.locks._batcher._crowded_until = math.inf
+    lock(client, run)
+
+
 def leader(client, run):
     run(enter(libais.AsyncConnection(client.cluster).leader(client.name)))
     client.other.lock(client.name, TIMEOUT).release()
@@ -146,7 +152,9 @@ def kv_put(client, run):
 
 @pytest.mark.tier("ci")
 @pytest.mark.parametrize("has_result", [False, True], ids=["waiting", "woken"])
-@pytest.mark.parametrize("case", [lock, leader, queue_put, queue_get, settings, events, group, kv_put])
+@pytest.mark.parametrize(
+    "case", [lock, lock_in_a_batch, leader, queue_put, queue_get, settings, events, group, kv_put]
+)
 def test_cancellation_at_every_wait(client, case, has_result, monkeypatch):
     # A busy daemon must not count as a hung one.
     monkeypatch.setattr("libais.msg._work_calls.ROUND_TRIP", TIMEOUT)

@@ -56,6 +56,7 @@ def _requests() -> list[bytes]:
     """Return valid requests that take one resource from open to close."""
     second, name = 10**9, pack_name(b"r")
     lock = lck.LCK_LOCK_REQUEST
+    named = lock.struct.pack(LckRequest.LOCK_ASYNC, lock.size + 1, 2, 8, 1, 0, second, LckMode.SHARED, 0)
     return [
         _pack(lck.LCK_OPEN_REQUEST, LckRequest.RESOURCE_OPEN, 1, 1, name),
         _pack(lock, LckRequest.LOCK, 1, 5, 1, 0, second, LckMode.EXCLUSIVE, 0),
@@ -68,6 +69,7 @@ def _requests() -> list[bytes]:
         _pack(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK_ASYNC, 6, 3),
         _pack(lck.LCK_RESOURCE_REQUEST, LckRequest.PURGE, 1),
         _pack(lck.LCK_RESOURCE_REQUEST, LckRequest.RESOURCE_CLOSE, 1),
+        lck.pack_batch([named + b"r", _pack(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, 8, 0)]),
     ]
 
 

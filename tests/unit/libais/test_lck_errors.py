@@ -22,7 +22,9 @@ def test_open_limit_error_names_the_setting(monkeypatch: pytest.MonkeyPatch) -> 
     try:
         with executive.serving(executive.answer):
             handle = lck.Handle()
-        executive.respond(CsError.NO_RESOURCES)
+        # The request, the close of its resource, and an open of its own.
+        for error in CsError.NO_RESOURCES, CsError.BAD_HANDLE, CsError.NO_RESOURCES:
+            executive.respond(error)
         with handle, pytest.raises(NoResourcesError, match=r"cannot lock 'job'.*lck\.opens"):
             handle.exclusive("job")
     finally:

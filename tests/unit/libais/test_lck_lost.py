@@ -32,7 +32,6 @@ def handle(executive, monkeypatch):
 
 
 def take(executive, handle, name):
-    executive.respond()
     assert executive.rings[1].write(_outcome(LckRequest.LOCK, CsError.OK, LckStatus.GRANTED, number=7))
     return handle.exclusive(name)
 

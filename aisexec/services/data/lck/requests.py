@@ -7,6 +7,7 @@ aisexec_ipc.layouts.lck.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from functools import partial
 from itertools import filterfalse, repeat
 from typing import Final, NamedTuple, cast
 
@@ -19,6 +20,7 @@ from aisexec.services.base.service import Client, Context, Request
 from aisexec.services.base.tickets import Tickets
 from aisexec.services.base.timers import Alarm
 from aisexec.services.data.lck.admin import AdminRequests, resource_name
+from aisexec.services.data.lck.batches import Step, serve_batch
 from aisexec.services.data.lck.limits import LCK_CALLS_MAX, Limits
 from aisexec.services.data.lck.messages import (
     CheckDeadlock,
@@ -34,6 +36,7 @@ from aisexec.services.data.lck.sessions import Holder, Opened, PendingLock, Repl
 from aisexec.services.data.lck.table import Lock, Resource, Result, Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.headers import REQUEST_HEADER
 from aisexec_ipc.layouts.lck import (
     CALLS,
     LCK_GRANTED_NOTICE,
@@ -60,6 +63,7 @@ from aisexec_ipc.layouts.lck import (
     LckUnlockedNotice,
     LckWaitedForNotice,
 )
+from aisexec_ipc.layouts.sa import NAME_MAX
 
 SECOND = 10**9
 
@@ -122,7 +126,10 @@ class Requests:
         self._outbox = outbox
         self.limits = limits
         self.sessions: dict[int, Session] = {}
-        self._opening: dict[int, tuple[Session, int, bool]] = {}
+        self._opening: dict[int, tuple[Session, int, int, bytes]] = {}
+        """The session, resource, request id and name of each Open in flight, by serial number."""
+        self._new_names: set[bytes] = set()
+        """The resources that these will create.  They count towards the limit, as a batch opens many."""
         self._pending: dict[int, PendingLock] = {}
         """Requests that have no final outcome yet, by serial number."""
         self._tickets = Tickets[PendingLock](context)
@@ -142,6 +149,11 @@ class Requests:
     def handlers(self) -> Mapping[int, Request]:
         """Return the request handlers by request id."""
         admin = AdminRequests(self._context, self._table, self._outbox)
+        steps: dict[int, Step] = {
+            LckRequest.LOCK_ASYNC: self._request_lock,
+            LckRequest.UNLOCK: self._release,
+            LckRequest.RESOURCE_CLOSE: self._close_resource,
+        }
         handlers: dict[LckRequest, Callable[[Session, bytes], None]] = {
             LckRequest.RESOURCE_OPEN: self._open,
             LckRequest.RESOURCE_CLOSE: self._close,
@@ -155,6 +167,7 @@ class Requests:
             LckRequest.RESOURCE_OPEN_ASYNC: self._open,
             LckRequest.LOCK_ASYNC: self._lock,
             LckRequest.UNLOCK_ASYNC: self._unlock,
+            LckRequest.BATCH: partial(serve_batch, self._context, steps),
         }
         served = {
             number: with_client_state(self._context, self.sessions.__getitem__, handler)
@@ -221,46 +234,61 @@ class Requests:
             error = CsError.BAD_FLAGS
         elif not name or request.resource in session.opens:
             error = CsError.INVALID_PARAM
-        elif len(session.opens) >= self.limits.opens or self._exceeds_resource_limit(name):
+        elif self._exceeds_open_limits(session, name):
             error = CsError.NO_RESOURCES
         elif self._outbox.full or self._is_leaving:
             error = CsError.TRY_AGAIN
         is_async = request.id == LckRequest.RESOURCE_OPEN_ASYNC
         if error is not CsError.OK or is_async:
             self._answer(session, LckRequest(request.id), error)
-        if error is not CsError.OK:
-            return
-        serial = self._outbox.next_serial()
-        session.opens[request.resource] = Opened(name, serial)
-        self._opening[serial] = session, request.resource, is_async
-        self._outbox.send(Open(self._context.wall_time, name, serial, create=bool(request.flags)))
+        if error is CsError.OK:
+            self._send_open(session, request.resource, request.id, name, create=bool(request.flags))
 
-    def _exceeds_resource_limit(self, name: bytes) -> bool:
-        resources = self._table.resources
-        return name not in resources and len(resources) >= self.limits.resources
+    def _send_open(self, session: Session, number: int, call: int, name: bytes, *, create: bool) -> Opened:
+        serial = self._outbox.next_serial()
+        opened = session.opens[number] = Opened(name, serial)
+        self._opening[serial] = session, number, call, name
+        if create and self._table.find(name) is None:
+            self._new_names.add(name)
+        self._outbox.send(Open(self._context.wall_time, name, serial, create))
+        return opened
+
+    def _exceeds_open_limits(self, session: Session, name: bytes) -> bool:
+        if len(session.opens) >= self.limits.opens:
+            return True
+        if self._table.find(name) is not None or name in self._new_names:
+            return False
+        return self._table.has_resources(self.limits.resources - len(self._new_names))
 
     def on_opened(self, serial: int, error: CsError) -> None:
         """Report the result of an Open operation to its client, unless the client has disconnected."""
-        session, number, is_async = self._opening.pop(serial, (None, 0, False))
+        session, number, call, name = self._opening.pop(serial, (None, 0, 0, b""))
         if session is None:
             return
+        self._new_names.discard(name)
         if error is not CsError.OK:
             session.opens.pop(number, None)
         if session.client.id not in self.sessions:
             return
-        if is_async:
+        if call == LckRequest.RESOURCE_OPEN_ASYNC:
             notice = LckOpenedNotice(LckNotice.OPENED, LCK_OPENED_NOTICE.size, error, number)
             self._context.event(session.client.id, LCK_OPENED_NOTICE.pack(notice))
-        else:
+        elif call == LckRequest.RESOURCE_OPEN:
             self._answer(session, LckRequest.RESOURCE_OPEN, error)
+        elif error is not CsError.OK:
+            for pending in list(map(self._pending.get, session.locks.values())):
+                if pending is not None and pending.message.open_serial == serial:
+                    self._end_pending(pending.message.serial, pending, error)
 
     def _close(self, session: Session, message: bytes) -> None:
+        self._answer(session, LckRequest.RESOURCE_CLOSE, self._close_resource(session, message))
+
+    def _close_resource(self, session: Session, message: bytes) -> CsError:
         opened = session.opens.pop(LCK_RESOURCE_REQUEST.unpack(message).resource, None)
         if opened is None:
-            self._answer(session, LckRequest.RESOURCE_CLOSE, CsError.BAD_HANDLE)
-            return
+            return CsError.BAD_HANDLE
         self._send_close(session, [opened])
-        self._answer(session, LckRequest.RESOURCE_CLOSE, CsError.OK)
+        return CsError.OK
 
     def _send_close(self, session: Session, opens: Collection[Opened]) -> None:
         """Multicast Close for each of `opens`.
@@ -281,14 +309,20 @@ class Requests:
     # Locks.
 
     def _lock(self, session: Session, message: bytes) -> None:
-        request = LCK_LOCK_REQUEST.unpack(message)
+        error = self._request_lock(session, message)
+        call = REQUEST_HEADER.unpack(message).id
+        if error is not CsError.OK or call == LckRequest.LOCK_ASYNC:
+            status = LckStatus.NO_MORE if error is CsError.NO_RESOURCES else LckStatus.WAITS
+            self._context.respond(session.client.id, _outcome(LckRequest(call), error, status))
+
+    def _request_lock(self, session: Session, message: bytes) -> CsError:
+        """Multicast a lock request, behind the Open that it needs.  After an error, nothing was sent."""
+        request, name = LCK_LOCK_REQUEST.unpack(message), bytes(message[LCK_LOCK_REQUEST.size :])
         opened = session.opens.get(request.resource)
-        error, status = self._check_lock(session, request, opened)
-        is_async = request.id == LckRequest.LOCK_ASYNC
-        if opened is None or error is not CsError.OK or is_async:
-            self._context.respond(session.client.id, _outcome(LckRequest(request.id), error, status))
-        if opened is None or error is not CsError.OK:
-            return
+        if (error := self._check_lock(session, request, opened, name)) is not CsError.OK:
+            return error
+        if opened is None:
+            opened = self._send_open(session, request.resource, request.id, name, create=True)
         serial = self._outbox.next_serial()
         client = session.client
         session.locks[request.lock] = serial
@@ -306,28 +340,32 @@ class Requests:
             request.mode,
             request.flags & ~TIMED,
         )
-        reply = Reply.EVENT if is_async else Reply.RESPONSE
+        reply = Reply.EVENT if request.id == LckRequest.LOCK_ASYNC else Reply.RESPONSE
         self._pending[serial] = PendingLock(
             client, session=session, lock=request.lock, reply=reply, message=outgoing
         )
         self._policy.before_request(opened.name)
         self._outbox.send(outgoing)
+        return CsError.OK
 
     def _check_lock(
-        self, session: Session, request: LckLockRequest, opened: Opened | None
-    ) -> tuple[CsError, LckStatus]:
-        nothing = LckStatus.WAITS
-        if opened is None:
-            return CsError.BAD_HANDLE, nothing
+        self, session: Session, request: LckLockRequest, opened: Opened | None, name: bytes
+    ) -> CsError:
+        if opened is None and not name:
+            return CsError.BAD_HANDLE
+        if len(name) > NAME_MAX or (name and opened is not None and name != opened.name):
+            return CsError.INVALID_PARAM
         if request.mode not in MODES or request.lock in session.locks:
-            return CsError.INVALID_PARAM, nothing
+            return CsError.INVALID_PARAM
         if request.flags & ~LOCK_FLAGS:
-            return CsError.BAD_FLAGS, nothing
+            return CsError.BAD_FLAGS
         if request.timeout <= 0 and not request.flags & NO_QUEUE:
-            return CsError.TIMEOUT, nothing
-        if len(self._table.locks) >= self.limits.locks or not self._make_room_for_ticket(session.client.id):
-            return CsError.NO_RESOURCES, LckStatus.NO_MORE
-        return (CsError.TRY_AGAIN if self._outbox.full or self._is_leaving else CsError.OK), nothing
+            return CsError.TIMEOUT
+        if opened is None and self._exceeds_open_limits(session, name):
+            return CsError.NO_RESOURCES
+        if self._table.has_locks(self.limits.locks) or not self._make_room_for_ticket(session.client.id):
+            return CsError.NO_RESOURCES
+        return CsError.TRY_AGAIN if self._outbox.full or self._is_leaving else CsError.OK
 
     def _make_room_for_ticket(self, client: int) -> bool:
         """Return True if the client may get another ticket.
@@ -466,18 +504,22 @@ class Requests:
         That is safe because this node's later requests are ordered after the Unlock.
         """
         request = LCK_UNLOCK_REQUEST.unpack(message)
-        serial = session.locks.pop(request.lock, None)
-        error = CsError.NOT_EXIST if serial is None else CsError.OK
-        if serial is not None:
-            self.drop_holder(serial)
-            self._cancel(serial)
-            self._send_unlock(serial)
+        error = self._release(session, message)
         if request.id == LckRequest.UNLOCK_ASYNC:
             size = LCK_UNLOCKED_NOTICE.size
             notice = LckUnlockedNotice(LckNotice.UNLOCKED, size, error, request.invocation)
             self._context.event(session.client.id, LCK_UNLOCKED_NOTICE.pack(notice))
             error = CsError.OK
         self._answer(session, LckRequest(request.id), error)
+
+    def _release(self, session: Session, message: bytes) -> CsError:
+        serial = session.locks.pop(LCK_UNLOCK_REQUEST.unpack(message).lock, None)
+        if serial is None:
+            return CsError.NOT_EXIST
+        self.drop_holder(serial)
+        self._cancel(serial)
+        self._send_unlock(serial)
+        return CsError.OK
 
     def _cancel(self, serial: int) -> None:
         """Mark a pending request as cancelled, so that a grant which arrives before the Unlock is ignored."""

@@ -7,6 +7,7 @@ from typing import Any, ClassVar
 
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
+from aisexec_ipc.layouts.calls import pack_response
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.lck import LckFlag, LckMode, LckNotice, LckOpenFlag, LckRequest, LckStatus
 from aisexec_ipc.layouts.sa import pack_name
@@ -30,6 +31,23 @@ WORK_TIME = 0.1
 COMMAND_STOPS = 0.7
 """Longest time in seconds that `aisctl lock run` takes to stop a command that ignores SIGTERM."""
 
+DECOY = 1 << 32
+"""Added to a lock id, for the request that a batch makes and withdraws ahead of the real one."""
+
+
+def opening_verb(pid: int) -> str:
+    """Return the verb with which a random client begins: half of them act as the Python library does."""
+    return "lck.name" if pid % 2 else "lck.open"
+
+
+def _open(resource: int, name: str) -> bytes:
+    layout, what = lck.LCK_OPEN_REQUEST, LckRequest.RESOURCE_OPEN
+    return pack(layout, what, layout.size, resource, LckOpenFlag.CREATE, pack_name(name.encode()))
+
+
+def _unlock(number: int) -> bytes:
+    return pack(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, lck.LCK_UNLOCK_REQUEST.size, number, 0)
+
 
 class LckProgram(Caller):
     """A simulated client of the lock service.
@@ -44,6 +62,7 @@ class LckProgram(Caller):
     service: ClassVar[str] = lck.SERVICE_NAME
     verbs: ClassVar[Mapping[str, str]] = {
         "open": "NODE PID NAME: open a lock resource",
+        "name": "NODE PID NAME: like open, but lock requests carry the name, and other requests use batches",
         "lock": "NODE PID LOCK TIME: wait up to TIME for a `shared`, `exclusive` or `orphan` lock",
         "ask": "NODE PID LOCK TIME: like lock, but asynchronous",
         "try": "NODE PID LOCK: take the lock only if it is free",
@@ -63,6 +82,10 @@ class LckProgram(Caller):
         self._resource = 0
         self._name = ""
         """Name of the resource that will be open once all queued calls are done."""
+        self._named: set[int] = set()
+        """The resources that lock requests open."""
+        self._unconfirmed: set[int] = set()
+        """Those of them whose first request has no response yet."""
         self._refused = 0
         self._lock = 0
         """Id of the most recent lock request, sent or queued."""
@@ -86,16 +109,21 @@ class LckProgram(Caller):
             return
         self._resource += 1
         self._name = name
-        layout, what = lck.LCK_OPEN_REQUEST, LckRequest.RESOURCE_OPEN
-        request = pack(
-            layout, what, layout.size, self._resource, LckOpenFlag.CREATE, pack_name(name.encode())
-        )
-        self._with("open", request)
+        self._with("open", _open(self._resource, name))
+
+    def want_name(self, name: str) -> None:
+        """Choose the resource that the next lock request opens."""
+        if not self._name:
+            self._resource += 1
+            self._name = name
+            self._named.add(self._resource)
+            self._unconfirmed.add(self._resource)
 
     def want_close(self) -> None:
         """Close the resource. The connection stays open."""
         layout = lck.LCK_RESOURCE_REQUEST
-        self._with("close", pack(layout, LckRequest.RESOURCE_CLOSE, layout.size, self._resource))
+        request = pack(layout, LckRequest.RESOURCE_CLOSE, layout.size, self._resource)
+        self._with("close", self._batched(self._resource, request))
         self._name = ""
 
     def want_purge(self) -> None:
@@ -120,7 +148,15 @@ class LckProgram(Caller):
         layout, timeout = lck.LCK_LOCK_REQUEST, int(float(time) * 1e9)
         number, kind = self._lock, MODES[mode]
         flags |= LckFlag.ORPHAN if mode == "orphan" else 0
-        request = pack(layout, call, layout.size, self._resource, number, 1, 0, timeout, kind, flags)
+        name = self._name.encode() if self._resource in self._named else b""
+
+        def encode(lock: int, flags: int) -> bytes:
+            size = layout.size + len(name)
+            return pack(layout, call, size, self._resource, lock, 1, 0, timeout, kind, flags) + name
+
+        request = encode(number, flags)
+        if name and call is LckRequest.LOCK_ASYNC:
+            request = lck.pack_batch([encode(number + DECOY, 0), _unlock(number + DECOY), request])
         self._with(what, request, number, mode, patience=float(time) if what == "lock" else 0)
 
     def want_use(self) -> None:
@@ -184,7 +220,29 @@ class LckProgram(Caller):
         if self._name:
             self.call(what, request, self._resource, self._name, *about, patience=patience)
 
+    def _batched(self, resource: int, request: bytes) -> bytes:
+        return lck.pack_batch([request]) if resource in self._named else request
+
     # Exchange with the daemon.
+
+    def answer(self, message: bytes) -> None:
+        """Treat the response to a batch as the response to its last request."""
+        pending = self.awaited
+        if RESPONSE_HEADER.unpack(message).id == LckRequest.BATCH:
+            message = pack_response(LckRequest.BATCH, message[-1])
+        super().answer(message)
+        if pending is not None and pending.what in ("lock", "ask") and not self.backing_off:
+            self._confirm_open(*pending.about.about[:2])
+
+    def _confirm_open(self, resource: int, name: str) -> None:
+        """Follow a resource's first request with an open, so that the checkers know that it is open.
+
+        The response to a request that has failed does not say whether it has opened the resource.
+        """
+        if resource in self._unconfirmed:
+            self._unconfirmed.remove(resource)
+            self.call("open", _open(resource, name), resource, name)
+            self.todo.rotate(1)
 
     def ready(self, pending: Pending) -> Pending | None:
         """Return the call with the current lock id filled in, or None if it no longer applies."""
@@ -196,9 +254,7 @@ class LckProgram(Caller):
         number = self._held or (self._asked if pending.what == "take_back" else 0)
         if not number or (pending.what == "use" and self.recorder.now > self._stops_at):
             return None
-        request, layout = pending.request, lck.LCK_UNLOCK_REQUEST
-        if pending.what != "use":
-            request = pack(layout, LckRequest.UNLOCK, layout.size, number, 0)
+        request = pending.request if pending.what == "use" else self._batched(about[0], _unlock(number))
         return pending._replace(request=request, about=pending.about._replace(about=(*about[:2], number)))
 
     def on_request_read(self, pending: Pending) -> None:
@@ -212,11 +268,15 @@ class LckProgram(Caller):
 
     def should_retry(self, pending: Pending) -> bool:
         """Return False for a no-wait lock request, which is not retried after TRY_AGAIN."""
-        is_lock = pending.what == "lock" and len(pending.request) == lck.LCK_LOCK_REQUEST.size
+        is_lock = pending.what == "lock" and len(pending.request) >= lck.LCK_LOCK_REQUEST.size
         return not (is_lock and lck.LCK_LOCK_REQUEST.unpack(pending.request).flags & LckFlag.NO_QUEUE)
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
         """Handle a response. If it carries a ticket, queue a WAIT call for the outcome."""
+        if pending.what == "open" and pending.about.about[0] in self._named:
+            is_open = error in (CsError.OK, CsError.INVALID_PARAM)
+            self._record(pending.about.number, CsError.OK if is_open else error, ())
+            return
         if pending.what == "lock" and error == CsError.OK:
             outcome = lck.LCK_LOCK_RESPONSE.unpack(answer)
             if outcome.ticket:

@@ -8,6 +8,7 @@ from itertools import count
 
 from aisexec.config.types.lease_length import STOPPING
 from aisexec_tools.sim.plans.step import Step, Times
+from aisexec_tools.sim.services.lck.program import opening_verb
 
 MOMENTS = (0.0, 0.0005, 0.001, 0.002, 0.005, 0.05)
 """Delays in seconds between an action and a fault, chosen to catch a message in flight."""
@@ -35,7 +36,7 @@ class _Scenario:
         self._further = pids
         self.steps: list[Step] = []
         for node in self.nodes:
-            for verb, word in (("use", "lck"), ("lck.open", self.name)):
+            for verb, word in (("use", "lck"), (opening_verb(self.pids[node]), self.name)):
                 self.do(node, verb, word, at=self.at - 0.1)
 
     def do(self, node: int, verb: str, *arguments: object, at: float) -> None:
@@ -51,7 +52,7 @@ class _Scenario:
         """Add a second client on `node` that requests an unrelated lock."""
         pid = next(self._further)
         self.inject("use", node, pid, "lck", at=self.at)
-        self.inject("lck.open", node, pid, "two", at=self.at)
+        self.inject(opening_verb(pid), node, pid, "two", at=self.at)
         self.inject("lck.try", node, pid, "shared", at=at)
 
     def uses(self, node: int, begin: float, seconds: float) -> None:
@@ -137,7 +138,7 @@ def _cancels(scenario: _Scenario) -> None:
             verb = scenario.draw.choice(("lck.take_back",) * 3 + ("lck.close", "exit"))
             scenario.do(node, verb, at=at + scenario.moment)
             if verb == "lck.close":
-                scenario.do(node, "lck.open", scenario.name, at=at + 0.06)
+                scenario.do(node, opening_verb(scenario.pids[node]), scenario.name, at=at + 0.06)
         at += scenario.draw.choice((0.001, 0.1))
 
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from aisexec_tools.sim.plans.step import Step, Worker
+from aisexec_tools.sim.services.lck.program import opening_verb
 
 
 def draw_work(worker: Worker) -> list[Step]:
     """Return random steps that open a resource and repeatedly lock, use and unlock it."""
     draw, at = worker.random, worker.begin
-    steps = [worker.step("lck.open", worker.name(), at=at)]
+    steps = [worker.step(opening_verb(int(worker.pid)), worker.name(), at=at)]
     for _ in range(draw.randint(2, 6)):
         at = worker.at(at)
         mode = draw.choice(("exclusive", "exclusive", "shared"))
