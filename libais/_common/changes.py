@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar, cast
 from aisexec_ipc._cleanup import Finally, Override
 from aisexec_ipc.waiting import default_waiter
 from libais._common import send_check
-from libais._common.held_locks import held_locks, recorded
+from libais._common.held_locks import Holding, held_locks, locks_in, recorded
 from libais._common.postponed_call import is_running
 from libais._common.sa_types import decode
 from libais.errors import CsException, LockLostError, with_builtin
@@ -41,34 +41,34 @@ class _Change:
 
     __slots__ = ("_locks", "_needs_lock")
 
-    def __init__(self, locks: tuple[Lock, ...], needs_lock: bool = True) -> None:
+    def __init__(self, locks: tuple[Holding, ...], needs_lock: bool = True) -> None:
         self._locks = locks
         self._needs_lock = needs_lock
 
     def before_send(self) -> None:
         if self._needs_lock:
-            for lock in self._locks:
-                if lock._lost:
+            for holding in self._locks:
+                if holding.has_lost:
                     raise _Stopped
 
     def before_retry(self) -> None:
-        handle = None
-        for lock in self._locks:
-            if lock._handle is not handle and not lock._released:
-                handle = lock._handle
-                if handle._poll_losses():
-                    with Override(send_check.current, None):  # this sends a request itself
-                        lock._is_lost()
-            if lock._lost:
+        for holding in self._locks:
+            for lock in holding.locks:
+                if not lock._released:
+                    if lock._handle._poll_losses():
+                        with Override(send_check.current, None):  # this sends a request itself
+                            lock._is_lost()
+                    break  # the others have the same handle and lease
+            if holding.has_lost:
                 raise _Stopped
 
     def end(self) -> None:
         self._locks = ()  # a copy of the call's context may outlive the call
 
 
-def _error(what: str, locks: tuple[Lock, ...]) -> CsException:
+def _error(what: str, locks: tuple[Holding, ...]) -> CsException:
     """Return the error of a stopped change, through which the program learns of all its lost locks."""
-    lost = [lock for lock in dict.fromkeys(locks) if lock._peek_lost()]
+    lost = [lock for lock in dict.fromkeys(locks_in(locks)) if lock._peek_lost()]
     if not is_running.get():  # the error of a postponed write reaches only the log
         for lock in lost:
             lock._is_loss_reported = True
@@ -84,11 +84,15 @@ def run_change(what: str, call: Callable[[], T], needs_lock: bool = True) -> T:
     """Run a call that changes something.  Raise LockLostError instead of sending it without a lock."""
     if not (locks := held_locks.of_caller()):
         return call()
-    return run_under(locks, what, call, needs_lock)
+    return _run_under(locks, what, call, needs_lock)
 
 
 def run_under(locks: tuple[Lock, ...], what: str, call: Callable[[], T], needs_lock: bool) -> T:
     """Do as `run_change` does, for the given locks instead of the caller's."""
+    return _run_under(tuple(Holding((lock,)) for lock in locks), what, call, needs_lock)
+
+
+def _run_under(locks: tuple[Holding, ...], what: str, call: Callable[[], T], needs_lock: bool) -> T:
     change = _Change(locks, needs_lock)
     try:
         if needs_lock:
@@ -146,7 +150,7 @@ def with_callers_locks(method: Callable[P, Coroutine[Any, Any, T]]) -> Callable[
     """
 
     @functools.wraps(method, assigned=("__name__", "__qualname__"))
-    async def run(locks: tuple[Lock, ...], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    async def run(locks: tuple[Holding, ...], /, *args: P.args, **kwargs: P.kwargs) -> T:
         locks += held_locks.of_caller()  # those of the task that awaits the call
         if not locks:
             return await method(*args, **kwargs)

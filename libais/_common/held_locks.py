@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import threading
 import weakref
+from collections.abc import Iterator
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Final
+from itertools import chain
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from aisexec_ipc._forks import after_fork, notice_fork
 from aisexec_ipc.waiting import Waiter
@@ -14,7 +16,58 @@ from libais._common.owners import current_owner
 if TYPE_CHECKING:
     from libais.lck import Lock
 
-recorded: Final[ContextVar[tuple[Lock, ...]]] = ContextVar("recorded_locks", default=())
+
+class Holding(NamedTuple):
+    """The locks that one owner had on one handle at one moment."""
+
+    locks: tuple[Lock, ...]
+    group: Group | None = None
+
+    @property
+    def has_lost(self) -> bool:
+        """True if one of the locks has been reported as lost."""
+        may_have_lost = self.group is None or self.group.may_have_lost
+        return may_have_lost and any(lock._lost for lock in self.locks)
+
+
+class Group:
+    """The locks that one owner has on one handle.  Only these locks keep it alive."""
+
+    __slots__ = ("__weakref__", "_holding", "_locks", "by_name", "may_have_lost")
+
+    def __init__(self) -> None:
+        self.by_name: dict[bytes, tuple[Lock, ...]] = {}
+        """An owner can hold a shared lock more than once."""
+        self.may_have_lost = False
+        """Set before a lock is lost, and never cleared, because a running call may still have that lock."""
+        self._locks: dict[Lock, None] = {}
+        self._holding: list[Holding] = []
+        """Caches `holding`.  A change replaces the list, so that an overtaken reader fills the old one."""
+
+    def add(self, lock: Lock) -> None:
+        """Add a lock."""
+        self.by_name[lock.name] = (*self.by_name.get(lock.name, ()), lock)
+        self._locks[lock] = None
+        self._holding = []
+
+    def discard(self, lock: Lock) -> None:
+        """Remove a lock.  A second call finishes an interrupted one."""
+        self._locks.pop(lock, None)
+        self._holding = []
+        if others := [one for one in self.by_name.get(lock.name, ()) if one is not lock]:
+            self.by_name[lock.name] = tuple(others)
+        else:
+            self.by_name.pop(lock.name, None)
+
+    @property
+    def holding(self) -> Holding:
+        """The locks as they are now."""
+        if not (cache := self._holding):
+            cache.append(Holding(tuple(self._locks.copy()), self))
+        return cache[0]
+
+
+recorded: Final[ContextVar[tuple[Holding, ...]]] = ContextVar("recorded_locks", default=())
 """The locks of the caller for whom this thread or task makes the running call."""
 
 
@@ -26,8 +79,8 @@ class HeldLocks:
 
     def reset(self) -> None:
         """Begin without locks, as a forked child does."""
-        self.by_owner: dict[int, dict[bytes, list[weakref.ref[Lock]]]] = {}
-        """The locks by owner and name.  An owner can hold a shared lock more than once.
+        self.by_owner: dict[int, dict[int, weakref.ref[Group]]] = {}
+        """The locks by owner and by the `id` of their handle.
 
         The references are weak, so that a handle that the program has dropped is still closed.
         """
@@ -42,51 +95,75 @@ class HeldLocks:
         """Record a granted lock.  It replaces its owner's lost locks of that name."""
         notice_fork()
         owner, name = lock._owner, lock.name
-        for reference in self.by_owner.get(owner, {}).get(name, ()):
-            if (earlier := reference()) is not None and earlier._peek_lost():
-                self.remove(earlier)
+        for group in self._groups(owner) if owner in self.by_owner else ():
+            for earlier in group.by_name.get(name, ()):
+                if earlier._peek_lost():
+                    self.remove(earlier)
         with self._changing:
             if type(waiter) not in self._waiters:
                 self._waiters = {**self._waiters, type(waiter): waiter}
             if not self.by_owner:
                 self.may_have_lost = False
-            by_name = self.by_owner.setdefault(owner, {})
-            by_name[name] = [*by_name.get(name, ()), weakref.ref(lock)]
+            group = lock._group = self._group_of(lock) or Group()
+            group.add(lock)
+            self.by_owner.setdefault(owner, {})[id(lock._handle)] = weakref.ref(group)
             if lock._lost:
-                self.may_have_lost = True
+                self.may_have_lost = group.may_have_lost = True
 
     def remove(self, lock: Lock) -> None:
         """Forget a lock.  A second call has no effect."""
         notice_fork()
-        self._remove(lock._owner, lock.name, lock)
-
-    def _remove(self, owner: int, name: bytes, lock: Lock | None) -> None:
         with self._changing:
-            by_name = self.by_owner.get(owner, {})
-            if others := [one for one in by_name.get(name, ()) if one() not in (lock, None)]:
-                by_name[name] = others
-            else:
-                by_name.pop(name, None)
-            if not by_name:
+            if lock._group is not None:
+                lock._group.discard(lock)
+            self._prune(lock._owner, id(lock._handle))
+
+    def set_lost(self, lock: Lock) -> None:
+        """Mark a lock as lost, whether it is recorded or not."""
+        if lock._group is not None:
+            lock._group.may_have_lost = True
+        lock._lost = self.may_have_lost = True
+        if lock._group is not None:  # another thread may have added the lock meanwhile
+            lock._group.may_have_lost = True
+
+    def _group_of(self, lock: Lock) -> Group | None:
+        reference = self.by_owner.get(lock._owner, {}).get(id(lock._handle))
+        return None if reference is None else reference()
+
+    def _prune(self, owner: int, handle: int) -> None:
+        """Forget the owner's group on this handle if it is empty, or has been collected."""
+        with self._changing:
+            by_handle = self.by_owner.get(owner, {})
+            reference = by_handle.get(handle)
+            if reference is None or (group := reference()) is None or not group.by_name:
+                by_handle.pop(handle, None)
+            if not by_handle:
                 self.by_owner.pop(owner, None)
             if not self.by_owner:
                 self.may_have_lost = False
 
-    def of_caller(self) -> tuple[Lock, ...]:
+    def _groups(self, owner: int) -> list[Group]:
+        groups = []
+        for handle, reference in self.by_owner.get(owner, {}).copy().items():
+            if (group := reference()) is None:
+                self._prune(owner, handle)
+            else:
+                groups.append(group)
+        return groups
+
+    def of_caller(self) -> tuple[Holding, ...]:
         """Return the locks of the current thread or task, and those that were `recorded` for it."""
         notice_fork()
-        if not self.by_owner:
-            return recorded.get()
-        locks = [*recorded.get()]
-        for waiter in self._waiters.values():
-            if by_name := self.by_owner.get(owner := current_owner(waiter)):
-                for name, references in by_name.copy().items():
-                    for reference in references:
-                        if (lock := reference()) is None:
-                            self._remove(owner, name, None)
-                        elif not lock._released:
-                            locks.append(lock)
-        return tuple(locks)
+        holdings = recorded.get()
+        for waiter in self._waiters.values() if self.by_owner else ():
+            for group in self._groups(current_owner(waiter)):
+                holdings += (group.holding,)
+        return holdings
+
+
+def locks_in(holdings: tuple[Holding, ...]) -> Iterator[Lock]:
+    """Yield the locks of all holdings.  A lock may occur in several."""
+    return chain.from_iterable(holding.locks for holding in holdings)
 
 
 held_locks: Final = HeldLocks()

@@ -7,15 +7,12 @@ import sys
 from collections.abc import Callable
 from contextvars import ContextVar
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Override
-from libais._common.held_locks import held_locks, recorded
+from libais._common.held_locks import Holding, held_locks, locks_in, recorded
 from libais.limits import ANSWER_MARGIN, CONNECTION_TIMEOUT, QUORUM_QUERY_TIMEOUT
-
-if TYPE_CHECKING:
-    from libais.lck import Lock
 
 is_running: Final = ContextVar("is_running_finalizers_call", default=False)
 """True inside a `Call`.  The calls that it makes in turn neither wait for the queue nor get a time limit."""
@@ -81,7 +78,7 @@ class Call:
         """The object and its parents."""
         while (parent := getattr(self.objects[-1], "_parent", None)) is not None:
             self.objects.append(parent)
-        self.locks: tuple[Lock, ...] = held_locks.of_caller() if kind is Kind.WRITE else ()
+        self.locks: tuple[Holding, ...] = held_locks.of_caller() if kind is Kind.WRITE else ()
         """The locks of the finalizer's thread or task, as for a write that is not postponed."""
         self.has_ended = False
         self.is_given_up = False
@@ -105,7 +102,7 @@ class Call:
         if self.kind is Kind.ENDING:
             return False
         lock = getattr(target, "_lock", target)  # a connection's lock wraps the lock of a handle
-        return any(one is target for one in self.objects) or any(one is lock for one in self.locks)
+        return any(one is target for one in self.objects) or any(one is lock for one in locks_in(self.locks))
 
     def run(self) -> None:
         """Make the call, and log its failure."""

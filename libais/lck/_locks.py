@@ -12,7 +12,7 @@ from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import on_failure
 from libais._common.changes import change, unchecked
 from libais._common.finalizers import cannot_await, postponable_ending, postponed
-from libais._common.held_locks import held_locks
+from libais._common.held_locks import Group, held_locks
 from libais._common.sa_types import Name, decode, encode
 from libais._common.threads import threaded, to_completion
 from libais.errors import FORKED, CsException, LockLostError, NoSpaceError, with_builtin
@@ -53,6 +53,7 @@ class Lock:
         self._handle = handle
         self._owner = 0
         """The thread, greenlet or task that has requested the lock.  See `current_owner`."""
+        self._group: Group | None = None
         self._lost = False
         self._is_loss_reported = False
         """True if the program has learned of the loss, or has caused it by closing the connection."""
@@ -122,8 +123,7 @@ class Lock:
         return watch.fileno()
 
     def _set_lost(self) -> None:
-        self._lost = True
-        held_locks.may_have_lost = True
+        held_locks.set_lost(self)
         if self._watch is not None:
             self._watch.set()
 

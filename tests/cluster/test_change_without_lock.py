@@ -23,7 +23,7 @@ from aisexec_tools.testing import dev_node
 from libais import ckpt, cpg, evs, evt, lck, msg
 from libais._common.changes import unchecked
 from libais._common.finalizers import finish_postponed
-from libais._common.held_locks import held_locks
+from libais._common.held_locks import held_locks, locks_in
 from libais.errors import QueueFullError, TimedOutError, TryAgainError
 from libais.kv import OutcomeUnknownError
 from tests.harness.config_file import Settings
@@ -265,7 +265,7 @@ def test_lost_lock_of_a_closed_or_dropped_handle_stops_nothing(opened):
     def is_collected():
         gc.collect()
         finish_postponed()
-        return all(lock.name != b"guard" for lock in held_locks.of_caller())
+        return all(lock.name != b"guard" for lock in locks_in(held_locks.of_caller()))
 
     with pytest.warns(ResourceWarning):
         wait_until(is_collected, TIMEOUT, "the collector")

@@ -1,0 +1,79 @@
+"""The check of a change against its caller's locks."""
+
+from __future__ import annotations
+
+import gc
+
+import pytest
+
+from aisexec_ipc.waiting import default_waiter
+from libais._common import send_check
+from libais._common.changes import run_change
+from libais._common.held_locks import held_locks, locks_in
+from libais._common.owners import current_owner
+from libais.errors import LockLostError
+from libais.lck import Lock, Mode
+from tests.harness.function_calls import function_calls
+
+
+class Handle:
+    """A lock handle whose daemon has no news."""
+
+    is_in_doubt = False
+
+    def __init__(self):
+        self._lease = self
+        self.locks = []
+
+    def _poll_losses(self):
+        return False
+
+    _poll_lost = _poll_losses
+
+    def acquire(self):
+        lock = Lock(self, len(self.locks), 0, b"%d" % len(self.locks), Mode.EXCLUSIVE, 1)
+        lock._owner = current_owner(default_waiter())
+        self.locks.append(lock)
+        held_locks.add(lock, default_waiter())
+        return lock
+
+
+def send():
+    send_check.current.get().before_send()
+
+
+def test_change_runs_no_code_for_each_lock():
+    handle, counts = Handle(), []
+    for more in (1, 1000):
+        for _ in range(more):
+            handle.acquire()
+        with function_calls("libais") as calls:
+            run_change("put", send)
+        counts.append(calls.total())
+    assert counts[0] == counts[1]
+    assert held_locks.of_caller()[0] is held_locks.of_caller()[0]
+
+
+def test_change_is_stopped_by_the_locks_with_which_it_began():
+    handle = Handle()
+    handle.acquire()
+    first = handle.acquire()
+
+    def lose_and_release(lock):
+        lock._set_lost()
+        held_locks.remove(lock)
+        send()
+
+    run_change("put", lambda: lose_and_release(handle.acquire()))
+    with pytest.raises(LockLostError, match="lock '1' is lost"):
+        run_change("put", lambda: lose_and_release(first))
+    run_change("put", send)
+
+
+def test_locks_of_one_handle_do_not_keep_another_alive():
+    kept = Handle().acquire()
+    dropped = Handle().acquire()
+    assert list(locks_in(held_locks.of_caller())) == [kept, dropped]
+    del dropped
+    gc.collect()
+    assert list(locks_in(held_locks.of_caller())) == [kept]
