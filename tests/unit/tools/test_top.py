@@ -12,7 +12,7 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 from rich.console import Console
@@ -22,6 +22,7 @@ from aisexec.services.corosync.cmap.runtime_keys import Members
 from aisexec.totem.membership_report import Trigger
 from aisexec_tools.common.health import ClusterHealth, DurableHealth, Health, ServiceHealth
 from aisexec_tools.monitoring.top import command as top
+from aisexec_tools.monitoring.top import state
 from aisexec_tools.monitoring.top import text as top_text
 from aisexec_tools.monitoring.top.fallback import node_by_membership, unknown_services
 from aisexec_tools.monitoring.top.screen import picture
@@ -154,6 +155,35 @@ def test_slow_reads_are_repeated_less_often(monkeypatch: pytest.MonkeyPatch) -> 
     assert paced.get(changed=True) == 105.0
     now += 4.6
     assert (paced.get(), paced.moment) == (110.1, 110.1)
+
+
+def test_idle_reader_reuses_its_lists_until_a_service_changes(monkeypatch: pytest.MonkeyPatch) -> None:
+    now = 100.0
+    for name in ("cmap", "quorum", "votequorum", "Services"):
+        monkeypatch.setattr(state, name, MagicMock())
+    monkeypatch.setattr("time.monotonic", lambda: now)
+    reader = state.Reader()
+    services = state.Services.return_value
+
+    def seconds_with_reads(count: int) -> list[int]:
+        nonlocal now
+        found = []
+        for second in range(count):
+            now += 1
+            services.reset_mock()
+            reader.read()
+            assert services.history.called
+            assert services.read.called == services.health.called
+            found += [second] * services.read.called
+        return found
+
+    services.history.return_value = ("started",)
+    reader.idle_age = 3.0
+    assert seconds_with_reads(11) == [0, 1, 2, 3, 6, 9]
+    services.history.return_value = ("failed", "started")
+    assert seconds_with_reads(7) == [0, 1, 2, 3, 6]
+    reader.idle_age = 0.0
+    assert seconds_with_reads(3) == [0, 1, 2]
 
 
 def test_counters_read_before_the_membership_change_still_give_the_reason() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import threading
 import time
 from collections.abc import Iterator
@@ -14,7 +15,7 @@ from aisexec_tools.corosync import console
 from aisexec_tools.monitoring.exporter import page_data
 from aisexec_tools.monitoring.exporter.history import DAY, History
 from aisexec_tools.monitoring.exporter.metrics import of_reading
-from aisexec_tools.monitoring.exporter.reader import Figures, FiguresReader
+from aisexec_tools.monitoring.exporter.reader import PERIOD, Figures, FiguresReader
 from aisexec_tools.monitoring.exporter.statistics import PREFIX
 from aisexec_tools.monitoring.top.kinds import Kind
 from aisexec_tools.monitoring.top.state import Reader, Reading
@@ -47,6 +48,8 @@ class Watcher:
         self._changed = threading.Condition()
         self._shown: dict[str, str] = {}
         """The latest data for browsers, keyed by the name of the server-sent event."""
+        self._watched_at = -math.inf
+        """When a browser last took that data."""
 
     def start(self) -> None:
         """Start polling in a daemon thread."""
@@ -56,7 +59,14 @@ class Watcher:
         self._reader = FiguresReader()
         return self._reader
 
+    @property
+    def _is_watched(self) -> bool:
+        """True while the page is open. A scrape needs the lists no more often than the statistics."""
+        return time.monotonic() < self._watched_at + PERIOD
+
     def _take(self, timeline: Timeline) -> None:
+        if self._reader is not None:
+            self._reader.idle_age = 0.0 if self._is_watched else PERIOD
         pending = self._record(timeline)
         since = time.time() - DAY
         events = [each for each in [*self._history.latest, *pending] if each.clock >= since]
@@ -97,6 +107,7 @@ class Watcher:
             with self._changed:
                 self._changed.wait_for(lambda: self._shown is not seen, timeout)  # noqa: B023
                 shown, stale = self._shown, self._failure
+                self._watched_at = time.monotonic()
                 if not stale and time.monotonic() - self._read_at > STALE_AFTER:
                     stale = "the daemon is not responding"
             changed = {name: text for name, text in shown.items() if seen.get(name) != text}

@@ -45,7 +45,7 @@ class Services:
         self._handles: dict[type, lck.Handle | msg.Handle | amf_admin.Handle | None] = {}
 
     def read(self) -> ServiceSnapshot:
-        """Return a snapshot, which is empty if a service answers TRY_AGAIN."""
+        """Return a snapshot without `changes`. It is empty if a service answers TRY_AGAIN."""
         locks = self._open(lck.Handle) if self._count("stats.lck.waiting") else None
         queues = self._open(msg.Handle) if self._count("stats.msg.messages") else None
         amf = self._open(amf_admin.Handle) if self._count("stats.amf.services") else None
@@ -54,10 +54,17 @@ class Services:
                 tuple(_contended(locks.taken())) if locks else (),
                 tuple(_filled(queues.queues())) if queues else (),
                 tuple(amf.entities()) if amf else (),
-                tuple(amf.history()) if amf else (),
             )
         except TryAgainError:
             return NOTHING
+
+    def history(self) -> tuple[amf_admin.Row, ...]:
+        """Return AMF's event history, which is empty if AMF answers TRY_AGAIN."""
+        amf = self._open(amf_admin.Handle) if self._count("stats.amf.services") else None
+        try:
+            return tuple(amf.history()) if amf else ()
+        except TryAgainError:
+            return ()
 
     def health(self) -> ClusterHealth:
         """Return the health model's result. Raise HealthUnavailable."""

@@ -16,7 +16,7 @@ from aisexec_tools.corosync.connections import Connections
 from aisexec_tools.monitoring.top import fallback
 from aisexec_tools.monitoring.top.services import NOTHING, Services, ServiceSnapshot
 from libais import cmap, quorum, votequorum
-from libais.amf_admin import Entity
+from libais.amf_admin import Entity, Row
 from libais.errors import CsException, LibraryError, NotExistError, NotSupportedError
 
 T = TypeVar("T")
@@ -181,10 +181,10 @@ class Paced(Generic[T]):
         self.moment = 0.0
         """Monotonic time of the last read."""
 
-    def get(self, *, changed: bool = False) -> T:
-        """Return the value, reading it again if it is due or has `changed`."""
+    def get(self, *, changed: bool = False, age: float = 0.0) -> T:
+        """Return the value, reading it again if it has `changed`, or is due and `age` seconds old."""
         now = time.monotonic()
-        if self._value is None or changed or now >= self._due:
+        if self._value is None or changed or now >= max(self._due, self.moment + age):
             self._value = self._read()
             self.moment = time.monotonic()
             self._due = now + min(self._longest, max(self._period, (self.moment - now) / READING_SHARE))
@@ -204,10 +204,10 @@ class Stepped(Generic[T]):
         self.moment = 0.0
         """Monotonic time at which the last complete pass ended."""
 
-    def get(self) -> tuple[T, ...]:
-        """Continue the current pass if one is due, and return the last complete list."""
+    def get(self, *, age: float = 0.0) -> tuple[T, ...]:
+        """Return the last complete list. First continue a pass, if one is due and the list is `age` old."""
         begin = time.monotonic()
-        if self._value is not None and begin < self._due:
+        if self._value is not None and begin < max(self._due, self.moment + age):
             return self._value
         if self._walking is None:
             self._walking, self._found, self._spent = self._walk(), [], 0.0
@@ -253,6 +253,11 @@ class Reader(Connections):
         self._stack.callback(self._clients.stop)
         self._services = Services(self._stack, lambda key: _number(self.statistics, key))
         self._waiting = Paced(self._services.read)
+        self._history = Paced(self._services.history)
+        self._latest_change: tuple[Row, ...] = ()
+        self._changed_at = -math.inf
+        self.idle_age = 0.0
+        """Seconds for which the lists are reused once the membership and AMF have been quiet for as long."""
         self._health = Paced(self._read_health, longest=HEALTH_AGE_MAX)
 
     def _open_votequorum(self, stack: ExitStack) -> votequorum.Handle | None:
@@ -276,9 +281,13 @@ class Reader(Connections):
         for _ in self.changes(0):
             pass
         nodes = self._nodes.get(changed=self._changed)
-        health = self._health.get(changed=self._changed)
+        history = self._history.get()  # never reused for long, because the daemon lists only the latest rows
+        if self._changed or history[:1] != self._latest_change:
+            self._latest_change, self._changed_at = history[:1], time.monotonic()
+        age = self.idle_age if time.monotonic() > self._changed_at + self.idle_age else 0.0
+        health = self._health.get(changed=self._changed, age=age)
         self._changed = False
-        clients = self._clients.get()
+        clients = self._clients.get(age=age)
         return Reading(
             moment=time.monotonic(),
             clock=time.time(),
@@ -298,7 +307,7 @@ class Reader(Connections):
             send_queue_free=_number(self.statistics, "stats.pg.msg_queue_avail"),
             change=_membership_change(self.map, nodes),
             version=str(value_of(self.map, VERSION_KEY, "")),
-            waiting=self._waiting.get(),
+            waiting=self._waiting.get(age=age)._replace(changes=history),
             awaited=str(value_of(self.map, AWAITED_KEY, "")),
             health=health,
         )
