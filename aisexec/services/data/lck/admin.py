@@ -58,7 +58,8 @@ class AdminRequests:
     def _locks(self) -> Iterator[tuple[bytes, Lock]]:
         """Yield the locks of the resources that exist now. A resource is read when its turn comes."""
         for name in list(self._table.resources):
-            if (resource := self._table.find(name)) is not None:
+            # With `find`, one page could do the whole sweep. Expired locks are listed until it reaches them.
+            if (resource := self._table.resources.get(name)) is not None:
                 yield from zip(repeat(name), (*resource.held.values(), *resource.waiting.values()))
 
     def force_release(self, session: Session, message: bytes) -> None:

@@ -51,7 +51,7 @@ class Doubts:
 
     def on_regular(self) -> None:
         """Doubt the noted resources, now that all messages of the old ring are delivered."""
-        self._requested.difference_update(filter(self._is_excluded, self._ungranted))
+        self._requested -= {name for name in self._ungranted if self._is_excluded(name)}
         self._add(self._requested)
         self._left, self._requested, self._ungranted = frozenset(), set(), set()
 

@@ -120,6 +120,19 @@ def test_longest_step_does_not_grow_with_the_table(locks_per_name):
     assert large < 1.2 * small
 
 
+def test_node_that_returns_during_the_sweep_gets_none_of_the_expired_locks():
+    ring = Ring(3, 3, budget=20)
+    ring.take(200, 50, holder=4, known_to=(1, 2))
+    ring.begin((1, 2))
+    while ring.sending:
+        ring.rotate()
+    for nodeid in ring.members:
+        ring.nodes[nodeid].sync_activate()  # without a quorum provider, this expires node 4
+    assert len(ring.nodes[1].table.locks) > 100
+    ring.synchronise((1, 2), (3,))
+    assert [len(table) for table in ring.tables()] == [3] * 3
+
+
 def test_synchronisation_that_is_aborted_at_any_step_leaves_the_old_tables():
     ring = Ring(12, 5, budget=20)
     ring.take(5, 9, holder=3, known_to=(3,))
