@@ -629,9 +629,10 @@ def unpack_vectors(message: Buffer, start: int, count: int) -> tuple[list[tuple[
     return vectors, at
 
 
-def pack_sections(sections: Sequence[tuple[CkptSection, bytes]]) -> bytes:
-    """Encode the response to ITERATION_NEXT."""
-    body = b"".join(CKPT_SECTION.pack(section) + _padded(key) for section, key in sections)
+def pack_sections(sections: Sequence[tuple[tuple[int, int, int, int, int], bytes]]) -> bytes:
+    """Encode the response to ITERATION_NEXT.  Each section has the fields of a CkptSection, and its id."""
+    pack = CKPT_SECTION.struct.pack
+    body = b"".join([pack(*section) + _padded(key) for section, key in sections])
     head = CkptIterationNextResponse(
         CkptRequest.ITERATION_NEXT,
         CKPT_ITERATION_NEXT_RESPONSE.size + len(body),
@@ -649,6 +650,22 @@ def unpack_sections(message: Buffer) -> Iterator[tuple[CkptSection, bytes]]:
         key = payload(message, at + CKPT_SECTION.size, section.section_id_size)
         yield section, key
         at += CKPT_SECTION.size + len(_padded(key))
+
+
+def unpack_section_ids(message: bytes) -> list[bytes]:
+    """Decode only the ids of the response to ITERATION_NEXT.  Raises BadMessageError or ShortBufferError."""
+    ids = []
+    at, step, unpack = CKPT_ITERATION_NEXT_RESPONSE.size, CKPT_SECTION.size, CKPT_SECTION.struct.unpack_from
+    for _ in range(CKPT_ITERATION_NEXT_RESPONSE.unpack(message).section_count):
+        start = at + step
+        if start > len(message):
+            raise BadMessageError(f"a message of {len(message)} bytes ends within a section")
+        size = unpack(message, at)[-1]
+        ids.append(message[start : start + size])
+        at = start + size + -size % 8
+    if at > len(message):
+        raise BadMessageError(f"the last section id exceeds a message of {len(message)} bytes")
+    return ids
 
 
 def _padded(section_id: bytes) -> bytes:

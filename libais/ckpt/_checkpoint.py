@@ -46,7 +46,7 @@ from libais._common.sa_types import Name, to_time
 from libais.ckpt._bulk import batches, pack_sections_request, packed_size
 from libais.ckpt._following import Follower, await_report
 from libais.ckpt._handle import CheckpointHandle
-from libais.ckpt._iteration import ContentIteration, SectionIteration
+from libais.ckpt._iteration import ContentIteration, IdIteration, SectionIteration
 from libais.ckpt._long_calls import LongCalls
 from libais.ckpt._types import Attributes, Changes, ReadParts, Section, Status, WriteParts, attributes_of
 from libais.ckpt._vectors import (
@@ -443,6 +443,10 @@ class Checkpoint(Closing):
                 with contextlib.suppress(KeyError):
                     contents.append((key, self._on_section(self.read, key)))
         return contents
+
+    def _ids(self) -> IdIteration:
+        self._check_open("saCkptSectionIterationInitialize")
+        return IdIteration(self._handle, self._query, self._number, CkptSectionsChosen.ANY, 0)
 
     def _read_all(self) -> list[tuple[bytes, bytes | None]]:
         self._check_open("saCkptSectionIterationInitialize")

@@ -19,6 +19,7 @@ from aisexec_ipc.layouts.ckpt import (
     CkptRequest,
     CkptSectionsChosen,
     unpack_contents,
+    unpack_section_ids,
     unpack_sections,
 )
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
@@ -106,6 +107,16 @@ class SectionIteration(_Iteration[Section]):
 
     def _entries(self, response: bytes) -> Iterable[Section]:
         return (section_of(packed, key) for packed, key in unpack_sections(response))
+
+
+class IdIteration(_Iteration[list[bytes]]):
+    """An iterator over lists of section ids, which cost much less than their descriptors."""
+
+    _next = CkptRequest.ITERATION_NEXT
+
+    def _entries(self, response: bytes) -> Iterable[list[bytes]]:
+        ids = unpack_section_ids(response)
+        return [ids] if ids else []
 
 
 class ContentIteration(_Iteration[list[tuple[bytes, bytes | None]]]):

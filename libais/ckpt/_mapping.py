@@ -193,9 +193,9 @@ class Mapping(Closing, Dictionary[Name]):
 
     def __iter__(self) -> Iterator[str]:
         """Iterate over a snapshot of the keys, as str.  Bytes that are not UTF-8 become surrogate escapes."""
-        with self.checkpoint.sections() as sections:
-            for section in sections:
-                yield decode(section.section_id)
+        with self.checkpoint._ids() as lists:
+            for ids in lists:
+                yield from map(decode, ids)
 
     def _any_key(self) -> str | None:
         name = self.checkpoint._first_id()

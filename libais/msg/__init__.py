@@ -462,7 +462,7 @@ class Handle(WaitingHandle[Event]):
             return list(unpack_browsed(self._request(what, MSG_BROWSE_REQUEST.pack(request) + listing)))
 
         for head, sender, data in self._listings.read(page):
-            yield to_message(head._replace(sender_id=0), sender, data, _no_reply)
+            yield to_message(head, sender, data, False, _no_reply)
 
     def queues(self) -> Iterator[Listed]:
         """Iterate over all queues in the cluster."""

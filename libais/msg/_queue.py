@@ -79,7 +79,7 @@ def received(what: str, answer: bytes, reply: Reply) -> Message:
         sender, data = parts_of(answer, MSG_RECEIVED_RESPONSE.size, head.message)
     except ValueError as error:
         raise LibraryError(f"{what}: {error}") from None
-    return to_message(head, sender, data, functools.partial(reply, head.sender_id))
+    return to_message(head, sender, data, head.sender_id != 0, functools.partial(reply, head.sender_id))
 
 
 class _Retry:

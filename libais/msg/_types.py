@@ -184,12 +184,13 @@ def to_message(
     head: MsgReceivedResponse | MsgBrowsed,
     sender: bytes,
     data: bytes,
+    wants_reply: bool,
     answer: Callable[[Buffer, int, int, Name], bool],
 ) -> Message:
     """Build a `Message` from its IPC form.  `answer` is the function that `Message.reply` calls."""
     type, version, size, _, priority = head.message
     sent, id = head.sent / NANOSECONDS, MessageId(head.nodeid, head.serial)
-    return Message(data, size, priority, type, version, sender, sent, id, head.sender_id != 0, answer)
+    return Message(data, size, priority, type, version, sender, sent, id, wants_reply, answer)
 
 
 def to_retention(seconds: float | None) -> int:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import functools
+import math
 import sys
 import time
 
@@ -57,11 +59,16 @@ def _holder_cells(holder: Holder | None) -> tuple[str, str]:
     return f"node {holder.node}{process}", f"{holder.seconds:.0f} s"
 
 
+@functools.lru_cache(maxsize=1)  # neighbours in a long queue were mostly sent in the same second
+def _local_time(seconds: int) -> str:
+    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(seconds))
+
+
 def show(messages: msg.Handle, name: str) -> None:
     """Print one line for each message in a queue. If workers hold jobs, two more columns say which."""
     rows, held = [], held_jobs(messages, name)
     for message in messages.browse(name, SHOWN_BYTES):
-        sent = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(message.sent))
+        sent = _local_time(math.floor(message.sent))
         sender = shown(message.sender)
         more = "..." if message.size > len(message.data) else ""
         rows.append(

@@ -59,4 +59,6 @@ def aligned_columns(
 def print_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     """Print a table with aligned columns, or nothing if there are no rows."""
     if rows:
-        print(*aligned(head, [list(map(cell, row)) for row in rows]), sep="\n")
+        columns = zip(head, *rows, strict=True)
+        escaped = [one if "".join(one).isprintable() else list(map(cell, one)) for one in columns]
+        print("\n".join(aligned_columns(escaped)))

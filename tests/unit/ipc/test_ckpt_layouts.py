@@ -35,10 +35,13 @@ def test_sections_round_trip_and_truncation_is_rejected(
     message = ckpt.pack_sections(sections)
     assert len(message) % 8 == 0
     assert list(ckpt.unpack_sections(message)) == sections
+    assert ckpt.unpack_section_ids(message) == [key for _, key in sections]
     if sections:
         cut = data.draw(st.integers(0, len(message) - 8))
         with pytest.raises((BadMessageError, ShortBufferError)):
             list(ckpt.unpack_sections(message[:cut]))
+        with pytest.raises((BadMessageError, ShortBufferError)):
+            ckpt.unpack_section_ids(message[:cut])
 
 
 @given(st.binary(max_size=200), st.integers(0, 2**32 - 1))

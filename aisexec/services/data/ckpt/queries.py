@@ -33,7 +33,6 @@ from aisexec_ipc.layouts.ckpt import (
     CkptIterationInitializeResponse,
     CkptReadResponse,
     CkptRequest,
-    CkptSection,
     CkptSectionsChosen,
     CkptSectionState,
     CkptStatusResponse,
@@ -130,15 +129,14 @@ def iteration_initialize(user: User, checkpoint: Checkpoint, message: bytes) -> 
 def iteration_next(iteration: Iteration, checkpoint: Checkpoint, wanted: int) -> Answer:
     """Return the next sections of an iteration, skipping those deleted since it started."""
     wanted = min(max(wanted, 1), CKPT_SECTIONS_PER_ANSWER_MAX)
-    found: list[tuple[CkptSection, bytes]] = []
-    taken = []
+    found: list[tuple[tuple[int, int, int, int, int], bytes]] = []
+    taken, valid = [], CkptSectionState.VALID
     while iteration.keys and len(found) < wanted:
         key = iteration.keys.popleft()
         taken.append(key)
         section = checkpoint.sections.get(key)
         if section is not None:
-            times = section.expiration, section.last_update
-            found.append((CkptSection(*times, section.size, CkptSectionState.VALID, len(key)), key))
+            found.append(((section.expiration, section.last_update, section.size, valid, len(key)), key))
     end = pack_response(CkptRequest.ITERATION_NEXT, CsError.NO_SECTIONS)
     return Answer(pack_sections(found) if found else end, lambda: iteration.keys.extendleft(reversed(taken)))
 

@@ -24,7 +24,6 @@ from aisexec_ipc.layouts.msg import (
     MSG_LISTED,
     MSG_MEMBER,
     MSG_STATUS_RESPONSE,
-    MsgBrowsed,
     MsgListed,
     MsgListResponse,
     MsgMember,
@@ -167,9 +166,11 @@ def _close_time(queue: Queue) -> int:
 def _browsed(item: bytes, priority: int, limit: int) -> bytes:
     """Encode a message for BROWSE with at most `limit` bytes of data. Missing contents appear as zeros."""
     stored = content_of(item) or bytes(MSG_STORED.size)
-    head = MSG_STORED.unpack(stored)
-    data_at = MSG_STORED.size + head.message.sender_size
+    # Named tuples would multiply the time, and a queue can have millions of messages.
+    fields = MSG_STORED.struct.unpack_from(stored)
+    sender_id, sent, serial, nodeid, kind, version, size, sender_size, _priority, _copies = fields
+    data_at = MSG_STORED.size + sender_size
     data = stored[data_at : data_at + limit]
-    message = head.message._replace(priority=priority)  # it differs for a delayed job
-    shown = MsgBrowsed(head.sender_id, head.sent, head.serial, head.nodeid, len(data), message)
-    return MSG_BROWSED.pack(shown) + stored[MSG_STORED.size : data_at] + data
+    message = kind, version, size, sender_size, priority  # the stored priority differs for a delayed job
+    head = MSG_BROWSED.struct.pack(sender_id, sent, serial, nodeid, len(data), *message)
+    return head + stored[MSG_STORED.size : data_at] + data
