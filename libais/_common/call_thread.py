@@ -15,6 +15,7 @@ import functools
 import os
 import sys
 import threading
+import time
 from collections import deque
 from collections.abc import Callable, Coroutine, Hashable, Sequence
 from concurrent.futures import Future
@@ -32,6 +33,9 @@ from libais.errors import FORKED, BadHandleError, TimedOutError
 
 IDLE_TIME: Final = 5.0
 """The seconds without a call after which the thread exits.  The next call starts another."""
+
+GATHER_TIME_MAX: Final = 0.002
+"""The most seconds for which the next request waits for the threads that the last one has served."""
 
 PARTS_MAX: Final = STORE_SECTIONS_MAX
 PART_BYTES_MAX: Final = DATA_MAX
@@ -265,7 +269,20 @@ class CallThread:
 
     def _work(self, gate: Gate) -> None:
         while self._await_calls(gate):
+            began = time.monotonic()
             self._run_next()
+            if len(self._sharers) > 1:
+                self._gather(gate, min((time.monotonic() - began) / 2, GATHER_TIME_MAX))
+
+    def _gather(self, gate: Gate, seconds: float) -> None:
+        """Give the threads that have just been served a moment to queue their next calls.
+
+        Busy threads would otherwise form two groups that take turns, and need twice as many commits.
+        """
+        expected = min(len(self._sharers), PARTS_MAX)
+        end = time.monotonic() + seconds
+        while len(self._queued) < expected and (left := end - time.monotonic()) > 0:
+            gate.wait(left)
 
     def _await_calls(self, gate: Gate) -> bool:
         """Wait until a call is queued.  Return False if the thread must exit."""
