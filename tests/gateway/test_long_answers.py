@@ -4,9 +4,11 @@ import json
 import re
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from aisexec_tools.gateway import limits, long_answers
 from aisexec_tools.gateway.limits import Budget
 from aisexec_tools.gateway.unsent import Unsent
 from tests.gateway.clients import GrpcClient, JsonClient
@@ -84,6 +86,18 @@ def test_gateway_holds_a_long_answer_only_once(node, url, tmp_path):
         assert peak(process) - before < 1.5 * keys * (size + 1000)
     with closing(JsonClient(url)) as client:
         client.call("kv/deleterange", ALL)
+
+
+@pytest.mark.parametrize(("room", "encodings"), [(5, 1), (4, 2)])
+def test_answer_is_encoded_once_if_there_is_room(monkeypatch, room, encodings):
+    monkeypatch.setattr(limits, "KEPT_BYTES_MAX", room)
+    source = Mock(side_effect=lambda: iter([b"ab", b"cde"]))
+    abandoned = long_answers.framed(long_answers._measured(lambda: iter([b"ab"]), 2), b"%d:".__mod__)
+    next(abandoned)
+    del abandoned
+    for _ in range(2):
+        assert b"".join(long_answers.framed(long_answers._measured(source, 2), b"%d:".__mod__)) == b"5:abcde"
+    assert source.call_count == 2 * encodings
 
 
 def test_unsent_answers_keep_their_order_and_give_their_memory_back():

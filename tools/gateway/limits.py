@@ -34,6 +34,8 @@ The list of all keys of a full store fits, and leaves room for the other clients
 """
 LONG_BYTES: Final = 1024 * 1024
 """A longer answer of the store is encoded only as fast as its client reads."""
+KEPT_BYTES_MAX: Final = 8 * 1024 * 1024
+"""The encodings of such answers that are kept after measuring them. The others are encoded a second time."""
 SMALL_BYTES: Final = 16 * 1024
 
 

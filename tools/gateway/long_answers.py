@@ -1,15 +1,17 @@
-"""Encodes a long answer a few keys at a time, so that the gateway holds it only once, as the daemon sent it.
+"""Encodes a long answer a few keys at a time, so that the gateway holds little more than the daemon has sent.
 
-Both protocols announce an answer's size first. So it is encoded twice: to measure it, and to send it.
+Both protocols announce an answer's size first. So an answer whose encoding does not fit into
+`limits.KEPT_BYTES_MAX` is encoded twice: to measure it, and to send it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from functools import cached_property, partial
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
 
 from aisexec_ipc.kv_codec import Packed
+from aisexec_tools.gateway import limits
 from aisexec_tools.gateway.json_codec import dumps, to_json
 from aisexec_tools.gateway.messages import CLASSES, MESSAGES, Fields
 
@@ -79,12 +81,35 @@ def _split(fields: Fields) -> tuple[Fields, Fields]:
     return {name: value for name, value in fields.items() if name not in long}, long
 
 
-def _measured(source: Callable[[], Iterator[bytes]]) -> Plan:
+class _Kept(list[bytes]):
+    """The chunks of an encoding. They count for as long as they exist, however their answer ends."""
+
+    total: ClassVar[int] = 0
+    _size = 0
+
+    def add(self, chunk: bytes) -> bool:
+        """Keep a chunk, or return False if there is no room for it."""
+        if _Kept.total + len(chunk) > limits.KEPT_BYTES_MAX:
+            return False
+        _Kept.total += len(chunk)
+        self._size += len(chunk)
+        self.append(chunk)
+        return True
+
+    def __del__(self) -> None:
+        _Kept.total -= self._size
+
+
+def _measured(source: Callable[[], Iterator[bytes]], packed: int) -> Plan:
+    """Plan the chunks of a source, which encodes an answer that the daemon has sent in `packed` bytes."""
     size = 0
+    kept = _Kept() if packed <= limits.KEPT_BYTES_MAX else None
     for chunk in source():
         size += len(chunk)
+        if kept is not None and not kept.add(chunk):
+            kept = None
         yield b""
-    return size, [source()]
+    return size, [source() if kept is None else kept]
 
 
 def _varint(number: int) -> bytes:
@@ -104,8 +129,8 @@ def protobuf_plan(message: str, fields: Fields) -> Plan:
         value = long[field.name]
         for one in value if type(value) is list else [value]:
             if type(one) is Rows:
-                encode = partial(_protobuf_field, message, field.name)
-                head, (inner, more) = b"", (yield from _measured(partial(one.encoded, encode)))
+                source = partial(one.encoded, partial(_protobuf_field, message, field.name))
+                head, (inner, more) = b"", (yield from _measured(source, packed_bytes(one)))
             else:
                 inner, more = yield from protobuf_plan(field.kind, one)
                 head = _varint(field.number << 3 | _LENGTH_DELIMITED) + _varint(inner)
@@ -138,4 +163,4 @@ def _json_chunks(message: str, fields: Fields) -> Iterator[bytes]:
 
 def json_plan(message: str, fields: Fields) -> Plan:
     """Plan an answer's encoding as JSON."""
-    return _measured(partial(_json_chunks, message, fields))
+    return _measured(partial(_json_chunks, message, fields), packed_bytes(fields))
