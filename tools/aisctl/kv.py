@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import sys
@@ -28,6 +29,8 @@ CALL_TIMEOUT: Final = 30.0
 """Seconds to wait for a daemon that hangs. One that runs answers sooner."""
 
 SHOWN_BYTES: Final = 60
+LINES_AT_ONCE: Final = 200
+"""A list is printed in parts, because one rare character makes a whole text four times as large."""
 NUMBER: Final = InRange(click.IntRange(0, 2**63 - 1))
 
 
@@ -76,6 +79,18 @@ def _connect() -> Iterator[kv.Handle]:
     store = kv.Handle(retry_for=CONNECT_TIMEOUT, connect_timeout=CALL_TIMEOUT)
     with store, _reporting_failures(), libais.timeout(CALL_TIMEOUT):
         yield store
+
+
+@contextmanager
+def _without_collections() -> Iterator[None]:
+    """Pause garbage collection, which would look at the entries of a long list again and again."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 def _member(name: str, data: bytes) -> dict[str, str | None]:
@@ -163,17 +178,20 @@ def get(key: str, revision: int, raw: bool) -> None:
 @click.option("--limit", type=NUMBER, default=0, metavar="N", help="List only the first N keys.")
 @click.option("--keys-only", is_flag=True, help="Leave the values out.")
 @output.json_option
+@_without_collections()
 def list_(prefix: str, revision: int, limit: int, keys_only: bool) -> None:
     """List the keys that begin with PREFIX, or all keys, with the start of their values."""
     with _connect() as store:
         found = store.list(os.fsencode(prefix), limit=limit, revision=revision, keys_only=keys_only)
     if output.wants_json():
         entries = [_entry(one, has_value=not keys_only) for one in found.entries]
-        output.result({"revision": found.revision, "total": found.total, "entries": entries})
+        document = {"revision": found.revision, "total": found.total}
+        print(output.json_with_rows(document, "entries", entries), flush=True)
         return
     if found.entries:
         lines = [one_line(one.key) for one in found.entries] if keys_only else _table(found.entries)
-        print("\n".join(lines), flush=True)
+        for first in range(0, len(lines), LINES_AT_ONCE):
+            print("\n".join(lines[first : first + LINES_AT_ONCE]), flush=True)
     if not found.total:
         output.note("There are no such keys." if prefix else "The store is empty.")
     elif len(found.entries) < found.total:

@@ -114,6 +114,19 @@ def result(document: Any, text: str = "") -> None:
         print(plain(text), flush=True)
 
 
+def json_with_rows(document: Mapping[str, Any], name: str, rows: Sequence[Mapping[str, Any]]) -> str:
+    """Return the JSON of `result` for a document whose last member lists many objects without nesting.
+
+    Python's compiled encoder, which is several times as fast, cannot indent. So the separators do that.
+    """
+    text = json.dumps({**document, name: []}, indent=2)
+    if not rows:
+        return text
+    members = json.dumps(rows, separators=(",\n      ", ": ")).removeprefix("[{").removesuffix("}]")
+    members = members.replace("},\n      {", "\n    },\n    {\n      ")  # no string has a raw line feed
+    return text.removesuffix("]\n}") + "\n    {\n      " + members + "\n    }\n  ]\n}"
+
+
 def note(text: str) -> None:
     """Print progress, or what a question is about, on standard error."""
     print(plain(text), file=sys.stderr, flush=True)

@@ -95,6 +95,13 @@ def test_commands_of_scripts_import_neither_failover_nor_asyncio(module):
     assert not re.findall(r"\b(?:asyncio|libais\.amf_admin|libais\.ckpt)\b", loaded)
 
 
+@pytest.mark.parametrize("count", [0, 1, 3])
+def test_long_list_has_the_json_of_any_other_result(count):
+    rows = [{"key": "},\n      {é", "lease": None, "version": number} for number in range(count)]
+    expected = json.dumps({"total": count, "entries": rows}, indent=2)
+    assert output.json_with_rows({"total": count}, "entries", rows) == expected
+
+
 def show(monkeypatch, *services):
     health = ClusterHealth("demo", "alpha", True, NODES, services)
     monkeypatch.setattr(status, "read_health", lambda: health)
