@@ -252,13 +252,18 @@ class Background:
                     member.on_refused()
             except CsException:
                 pass  # the next tick tries again
-            for member in list(self._awake):
-                if member not in self._members:  # its removal was interrupted, or has overtaken `wake`
-                    continue
+            for member in self._awake_members():
                 with contextlib.suppress(CsException):  # the next tick tries again
                     member.tick(dispatcher)
             if dispatcher is not None and time.monotonic() >= self._progress_at:
                 self._request_progress(dispatcher)
+
+    def _awake_members(self) -> list[Member]:
+        with self._changing:
+            for member in list(self._awake):
+                if member not in self._members:  # its removal was interrupted, or has overtaken `wake`
+                    self.rest(member)
+            return list(self._awake)
 
     def _request_progress(self, dispatcher: Dispatcher) -> None:
         if any(list(self._members.values())):

@@ -341,6 +341,18 @@ def kv_put(client):
 
 
 @case
+def kv_put_with_ttl(client):
+    """An interrupted call leaves no lease without a key."""
+    store, key = client.store, client.unique()
+    store.put(key, b"old", ttl=600)
+    yield lambda: store.put(key, b"new", ttl=600)
+    store.put(key, b"last", ttl=600)
+    entry, leases = store.get(key), store.call(kv.ListLeases()).result.leases
+    assert [lease for lease in leases if kv.is_own_lease(entry.key, lease)] == [entry.lease]
+    store.call(kv.Revoke(entry.lease))
+
+
+@case
 def kv_long_request(client):
     call = functools.partial(client.store.compare_and_swap, client.name, LONG, b"new")
     yield call

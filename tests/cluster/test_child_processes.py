@@ -106,6 +106,8 @@ def test_child_connects_again_and_leaves_the_parent_what_it_holds(node):
             with store.lease(600) as own_lease, store.watch("child") as own_watch:
                 asyncio.run(store.aput("child", "v", lease=own_lease))
                 assert own_watch.get(TIMEOUT).entry.value == b"v"
+                store.put("child", "expiring", ttl=600)
+                assert own_watch.get(TIMEOUT).entry.value == b"expiring"
             opened.close()
             return losses
 

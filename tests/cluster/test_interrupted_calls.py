@@ -150,10 +150,15 @@ def kv_put(client, run):
     assert asyncio.run(client.store.aget(client.name)).value == b"value"
 
 
+def kv_ttl(client, run):
+    run(client.store.aput(client.unique(), b"new", ttl=600))
+    assert asyncio.run(client.store.aget(client.name)).value == b"value"
+
+
 @pytest.mark.tier("ci")
 @pytest.mark.parametrize("has_result", [False, True], ids=["waiting", "woken"])
 @pytest.mark.parametrize(
-    "case", [lock, lock_in_a_batch, leader, queue_put, queue_get, settings, events, group, kv_put]
+    "case", [lock, lock_in_a_batch, leader, queue_put, queue_get, settings, events, group, kv_put, kv_ttl]
 )
 def test_cancellation_at_every_wait(client, case, has_result, monkeypatch):
     # A busy daemon must not count as a hung one.

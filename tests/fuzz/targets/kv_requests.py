@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from aisexec.services.data.kv.validation import validate
 from aisexec_ipc import kv
-from aisexec_ipc.kv_codec import Reader, pack_request
+from aisexec_ipc.kv_codec import Reader, pack_request, read_call
 from aisexec_ipc.layouts.calls import BadMessageError
 from tests.fuzz.flat import mutate_binary
 
@@ -33,6 +33,8 @@ def fuzz(data: bytes) -> None:
     packed = pack_request(request)
     assert len(packed) == reader.at <= len(data)
     assert repr(Reader(packed).request()) == repr(request)
+    call, _ = read_call(Reader(data))
+    assert repr(call.operation if isinstance(call, kv.PutWithTtl) else call) == repr(request)
     assert _depth(request) <= kv.DEPTH_MAX
     with suppress(kv.RefusedError):
         validate(request)
@@ -58,7 +60,9 @@ def seeds() -> Sequence[bytes]:
         kv.Watch(b"a", b"b", 5, True), kv.Compact(3), kv.Advance(3), kv.Grant(5, 6), kv.Revoke(6),
         kv.Renew(6), kv.TimeToLive(6, True), kv.ListLeases(), kv.Status(), kv.Cancel(9),
     )  # fmt: skip
-    return list(map(pack_request, (*nested, *OPERATIONS, *others)))
+    put = kv.Put(b"k", b"v", kv.own_lease(b"k", 1))
+    with_ttl = kv.PutWithTtl(put, 5), kv.PutWithTtl(put, 5, (COMPARE,))
+    return list(map(pack_request, (*nested, *OPERATIONS, *with_ttl, *others)))
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:

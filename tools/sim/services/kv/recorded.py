@@ -28,8 +28,8 @@ def observed(history: History) -> Observed:
         }
         for number, call in own.items():
             _, call.is_local, call.deadline = program.calls[number].about
-            if isinstance(call.request, PutWithTtl):
-                call.request, call.ttl = call.request.operation, call.request.ttl
+            if isinstance(write := call.request, PutWithTtl):
+                call.request, call.ttl = write.operation, write.ttl
         for event in program.events:
             if event.event == "behind":
                 behind.setdefault(str(program), []).append((event.at, event.content[0]))
