@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from aisexec.services.data.kv.validation import validate
 from aisexec_ipc import kv
-from aisexec_ipc.kv_codec import Reader, pack_request, read_call
+from aisexec_ipc.kv_codec import Reader, pack_request, read_suffix
 from aisexec_ipc.layouts.calls import BadMessageError
 from tests.fuzz.flat import mutate_binary
 
@@ -33,7 +33,7 @@ def fuzz(data: bytes) -> None:
     packed = pack_request(request)
     assert len(packed) == reader.at <= len(data)
     assert repr(Reader(packed).request()) == repr(request)
-    call, _ = read_call(Reader(data))
+    call, _ = read_suffix(request, reader.rest())
     assert repr(call.operation if isinstance(call, kv.PutWithTtl) else call) == repr(request)
     assert _depth(request) <= kv.DEPTH_MAX
     with suppress(kv.RefusedError):

@@ -63,7 +63,7 @@ from aisexec_ipc.kv_codec import (
     Reader,
     check_size,
     is_late,
-    read_call,
+    read_suffix,
 )
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.calls import BadMessageError
@@ -160,7 +160,10 @@ class KeyValueSocket(Service):
             # a write could follow the read with which its client has checked it (promise kv-outcome).
             if is_late(high, low, self._machine_time()):
                 raise RefusedError(Error.TIMEOUT)
-            request, _ = read_call(Reader(body))
+            reader = Reader(body)
+            request = reader.request()
+            if rest := reader.rest():
+                request, _ = read_suffix(request, rest)
             check_size(request, len(body))
             validate(request)
             if isinstance(request, kv.Cancel):
@@ -366,7 +369,8 @@ class KeyValue(KeyValueSocket):
             raise AnomalyError(f"invalid {function.name} of the key-value store: {error}") from None
 
     def _on_skipped_renewal(self, sender: int, body: bytes) -> None:
-        request, is_local = read_call(Reader(body))
+        reader = Reader(body)
+        request, is_local = read_suffix(reader.request(), reader.rest())
         if isinstance(request, kv.Renew):
             self.replica.origins.on_skipped(request.lease, self._origin(sender, is_local))
 
@@ -374,12 +378,9 @@ class KeyValue(KeyValueSocket):
         """Return the node on whose machine a client runs, or UNKNOWN."""
         return sender if is_local else UNKNOWN
 
-    def _agreed_request(self, reader: Reader, call: Call | None) -> tuple[kv.Request, bool]:
-        """Return a call's request as all members understand it, and whether its origin is its sender.
-
-        A node never sees itself powered off, so its own calls need no origin.
-        """
-        request, is_local = read_call(reader) if call is None else (call.request, False)
+    def _agreed_request(self, request: kv.Request, rest: bytes) -> tuple[kv.Request, bool]:
+        """Do as `read_suffix` does, but return only what all members understand."""
+        request, is_local = read_suffix(request, rest)
         if type(request) is kv.PutWithTtl and self.context.protocol_level < LEVEL_2_0_0:
             return request.operation, False
         return request, is_local
@@ -445,7 +446,12 @@ class KeyValue(KeyValueSocket):
             puts = unpack_puts(body) if joined is None else joined.requests
             self._hold(self.replica.put_each(puts, limits), call, len(body))
             return
-        request, is_local = self._agreed_request(reader, call)
+        request = reader.request() if call is None else call.request
+        # A node never sees itself powered off, so its own calls need no origin.
+        rest = reader.rest() if call is None else b""
+        is_local = False
+        if rest or type(request) is kv.PutWithTtl:
+            request, is_local = self._agreed_request(request, rest)
         if isinstance(request, kv.Renew):
             outcome, size = self.replica.renew(request.lease), 0
         else:
@@ -462,7 +468,7 @@ class KeyValue(KeyValueSocket):
             for put in unpack_puts(reader.rest()):
                 catch_up.keep(put, self._durable.view_number, limits)
         else:
-            request, _ = self._agreed_request(reader, None)
+            request, _ = self._agreed_request(reader.request(), reader.rest())
             catch_up.keep(request, self._durable.view_number, limits)
 
     def _on_expire(self, lease: int, renewal: int) -> None:

@@ -14,7 +14,7 @@ from aisexec.services.data.kv.persistence import Persistence
 from aisexec.services.durable.owner import IncompleteError
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Entry, Error, Event, Header
-from aisexec_ipc.kv_codec import CALL, Reader, pack_call, pack_request, read_call
+from aisexec_ipc.kv_codec import CALL, Reader, pack_call, pack_request, read_suffix
 from tests.unit.services.support import connected
 
 COMPARE = kv.Compare(b"k", kv.Target.VALUE, kv.Relation.LESS, -1, b"v", b"z")
@@ -38,9 +38,11 @@ def test_request_survives_encoding(request_):
 def test_ttl_follows_an_operation_that_older_daemons_can_read(compares, is_local):
     write = kv.PutWithTtl(kv.Put(b"k", b"v", kv.own_lease(b"k", 7)), 5, compares)
     body = pack_call(1, write, is_local=is_local)[CALL.size :]
-    assert read_call(Reader(body)) == (write, is_local)
-    assert Reader(body).request() == write.operation
-    assert read_call(Reader(body[:-2])) == (write.operation, False)
+    reader = Reader(body)
+    operation, rest = reader.request(), reader.rest()
+    assert operation == write.operation
+    assert read_suffix(operation, rest) == (write, is_local)
+    assert read_suffix(operation, rest[:-2]) == (operation, False)
 
 
 def test_write_with_a_ttl_needs_a_lease_of_its_key():
