@@ -34,6 +34,8 @@ class Channel:
     """True if the daemon had closed the connection before this process did."""
     has_unanswered: Final[bool]
     """True while a call waits for its response, or the response to an interrupted call is unread."""
+    lowest_serial: int
+    """`try_send` refuses a request with a lower `serial`."""
 
     def __init__(self, fd: int, requests: Ring, responses: Ring, events: Ring, waiter: Waiter) -> None: ...
     @property
@@ -96,11 +98,20 @@ class Channel:
         request is in the ring at once, so it keeps its order.  Other requests and `close` announce it too.
         """
 
-    def try_send(self, parts: tuple[bytes, ...], limit: int) -> bool:
+    def try_send(self, parts: tuple[Buffer, ...], limit: int, serial: int = 0, announce: bool = True) -> bool:
         """Like `send`, but never wait.  Return False if nothing was written; `send` then finds the reason.
 
         After True, the request must not be sent again.  Check `needs_flush`, because the socket may be full.
+        serial: a number for requests that must be sent in ascending order.  It raises `lowest_serial`.
+        announce: False leaves it to `try_flush` or the next request to wake the daemon.
         """
+
+    def try_flush(self) -> None:
+        """Like `flush`, but never wait or fail.  Check `needs_flush` afterwards."""
+
+    @property
+    def unconfirmed(self) -> int:
+        """The bytes of the requests with a `serial` that no answered call has followed."""
 
     @property
     def needs_flush(self) -> bool:

@@ -87,6 +87,9 @@ cdef class Channel:
     cdef readonly bint _closed, _hung_up, has_unanswered
     cdef long generation  # the fork generation of the process that has connected
     cdef Py_ssize_t unannounced, unreceived
+    cdef public unsigned long long lowest_serial
+    # The total bytes of requests with a serial: so far, before the last call, and before the last response.
+    cdef unsigned long long numbered, confirming, confirmed
 
     def __cinit__(self):
         self.fd, self._closed = -1, True
@@ -215,6 +218,7 @@ cdef class Channel:
         except RingError as error:
             raise self._ring_failed(error) from None
         response, responses.kept, self.has_unanswered = responses.kept, None, False
+        self.confirmed = self.confirming
         if self.on_response is not None:
             complete(self.on_response, response)
         return response
@@ -227,11 +231,17 @@ cdef class Channel:
         finally:
             self._leave()
 
-    def try_send(self, parts, long limit):
+    def try_send(self, parts, long limit, unsigned long long serial=0, bint announce=True):
+        cdef size_t size = 0
         refuse_if_interrupting()
-        if self._send_lock.locked() or self.is_broken or self.unannounced:
+        if serial:
+            for part in parts:
+                size += len(part)
+        if self._send_lock.locked() or self.is_broken or (self.unannounced and not serial):
             return False
         # Nothing below runs bytecode or releases the GIL, so it needs no lock.
+        if serial < self.lowest_serial:
+            return False
         try:
             if self.requests.ref_count != 2 or 0 < <long>self.requests.flow_level <= limit:
                 return False
@@ -239,9 +249,21 @@ cdef class Channel:
                 return False
         except RingError:
             return False
+        if serial:
+            self.lowest_serial = serial + 1
+            self.numbered += size
         self.unannounced += 1
-        self.announce_deferred()
+        if announce:
+            self.announce_deferred()
         return True
+
+    def try_flush(self):
+        if not self.closed:
+            self.announce_deferred()
+
+    @property
+    def unconfirmed(self):
+        return self.numbered - self.confirmed
 
     @property
     def needs_flush(self):
@@ -293,7 +315,8 @@ cdef class Channel:
             except RingError as error:
                 raise self._ring_failed(error) from None
             self.unannounced += 1
-            self.has_unanswered |= answered
+            if answered:
+                self.has_unanswered, self.confirming = True, self.numbered
             if loop is None or self.unannounced >= DEFERRED_MAX:
                 self._announce()
             elif loop is not self.announcer:

@@ -111,6 +111,14 @@ class Connection(Channel):
         except (RingError, ValueError):  # another thread has just closed the ring
             return True
 
+    @property
+    def has_unread_requests(self) -> bool:
+        """True unless the daemon is known to have read all requests.  It may have exited meanwhile."""
+        try:
+            return self._rings.request.pending() > 0
+        except (RingError, ValueError):
+            return True
+
     def split_payloads(self, responses: dict[int, int], events: dict[int, int]) -> None:
         """Read these kinds of long messages as `SplitMessage`.  See `Ring.payload_size_offsets`."""
         self._rings.response.payload_size_offsets = responses

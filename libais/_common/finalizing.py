@@ -23,6 +23,7 @@ from aisexec_ipc._cleanup import Finally, Override
 from aisexec_ipc.connection import Connection
 from aisexec_ipc.limits import FINALIZE_TIMEOUT
 from aisexec_ipc.waiting import is_in_gevent_hub
+from libais._common import publishers
 
 if TYPE_CHECKING:
     import asyncio
@@ -123,6 +124,16 @@ def wait_for_disconnects() -> None:
     finalization = _current.get()
     assert finalization is not None
     finalization.wait()
+
+
+def wait_for_events(connection: Connection) -> None:
+    """Wait as `publishers.confirm` does, within the timeout of the enclosing `finalizing` method."""
+    finalization = _current.get()
+    assert finalization is not None
+    if publishers.unconfirmed(connection) and not is_in_gevent_hub():
+        limit = deadline.Deadline(finalization.end - time.monotonic())
+        with contextlib.suppress(deadline.Expired), limit:  # `close` never fails
+            publishers.confirm(connection)
 
 
 def close_without_waiting(close: Callable[[], None]) -> None:

@@ -8,11 +8,12 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, TypeVar
 
+from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Finally
 from aisexec_ipc.layout import Buffer
 from libais import cpg, evt
 from libais._common import send_check
-from libais._common.changes import arun_change, with_callers_locks
+from libais._common.changes import arun_change, run_change, with_callers_locks
 from libais._common.closing import Closing
 from libais._common.finalizers import postponable_write
 from libais._common.handle import ServiceHandle
@@ -21,6 +22,7 @@ from libais._common.timeouts import Countdown, check_seconds
 from libais.connection.base import Named
 from libais.connection.session import DISCONNECTED, DISCONNECTION, H, Link, Loss, R, Session, in_python_terms
 from libais.errors import FORKED, BadHandleError, BadOperationError, CsException, TimedOutError, TryAgainError
+from libais.evt._sender import OutgoingEvent
 from libais.evt._types import Pattern
 from libais.limits import EVENTS_PER_TURN
 
@@ -147,9 +149,15 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
                 channel.subscribe(*patterns)
             return handle, channel
 
+        def losses(opened: tuple[evt.Handle, evt.Channel]) -> list[Loss]:
+            if opened[0]._sender.has_unconfirmed:
+                return [Loss("events", name, f"{DISCONNECTED} before it confirmed the last published events")]
+            return [Loss("events", name, DISCONNECTED)] if subscribe else []
+
         self._is_subscribed = subscribe
-        losses = [Loss("events", name, DISCONNECTED)] if subscribe else []
-        super().__init__("channel", name, Link(session, evt.Handle, prepare, lambda _: losses), timeout)
+        link = Link(session, evt.Handle, prepare, losses)
+        link.is_busy = lambda opened: opened[0]._sender.has_unread  # a release must still wait for them
+        super().__init__("channel", name, link, timeout)
 
     @postponable_write
     def publish(
@@ -162,14 +170,18 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
     ) -> int:
         """Publish an event and return its id.  For the arguments, see `libais.evt.Channel.publish`.
 
-        Raises ConnectionError if the daemon exits during the call; the event may have been published.
+        Raises ConnectionError if the daemon exits during the call; the event may have been published.  If the
+        daemon exits before it has confirmed an event whose call has returned, `on_lost` reports that.
         """
-        return self._change(
-            f"publishing on {self._what}",
-            lambda opened: opened[1].publish(data, patterns, **attributes),
-            timeout,
-            repeatable=False,
-        )
+        what = f"publishing on {self._what}"
+        event = _outgoing(what, data, patterns, timeout, attributes)
+
+        def publish() -> None:
+            if not ((channel := self._open_channel()) and channel._try_publish(event)):
+                self._link.call(what, lambda opened: opened[1]._publish(event), timeout, repeatable=False)
+
+        run_change(what, publish)
+        return event.id
 
     @with_callers_locks
     async def apublish(
@@ -181,12 +193,27 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
         **attributes: Any,
     ) -> int:
         """See `publish`."""
-        return await self._achange(
-            f"publishing on {self._what}",
-            lambda opened: opened[1].publish(data, patterns, **attributes),
-            timeout,
-            repeatable=False,
-        )
+        what = f"publishing on {self._what}"
+        event = _outgoing(what, data, patterns, timeout, attributes)
+        await arun_change(what, functools.partial(self._apublish, what, event, timeout))
+        return event.id
+
+    async def _apublish(self, what: str, event: OutgoingEvent, timeout: float | None) -> None:
+        link = self._link
+        channel = self._open_channel() if link.call_thread.is_idle else None
+        if not (channel and await channel._atry_publish(event)):
+            await link.acall(what, lambda opened: opened[1]._publish(event), timeout, repeatable=False)
+
+    def _open_channel(self) -> evt.Channel | None:
+        """Return the channel for an attempt that needs no new connection.  Raises `Expired`."""
+        if (ready := self._link._ready) is None:
+            return None
+        try:
+            deadline.check()
+        except deadline.Expired as expired:
+            expired.directory = self._link.session.directory
+            raise
+        return ready[1][1]
 
     def _handle_of(self, opened: tuple[evt.Handle, evt.Channel]) -> evt.Handle:
         if not self._is_subscribed:
@@ -199,6 +226,21 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
             self._link.session.report(Loss("events", self.name, "the program did not read them in time"))
         else:
             self._unread.append(event)
+
+
+def _outgoing(
+    what: str,
+    data: Buffer,
+    patterns: str | bytes | Iterable[str | bytes],
+    timeout: float | None,
+    attributes: dict[str, Any],
+) -> OutgoingEvent:
+    """Check the arguments of a `publish`, and encode its event."""
+    check_seconds(timeout)
+    try:
+        return OutgoingEvent(data, patterns, **attributes)
+    except CsException as error:
+        raise in_python_terms(error, what) from None
 
 
 class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]):

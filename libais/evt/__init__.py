@@ -51,6 +51,7 @@ from libais._common.types import Dispatch
 from libais.errors import LibraryError, MessageError
 from libais.evt._channel import Channel
 from libais.evt._fetched import BYTES_AT_ONCE, EventBuffer
+from libais.evt._sender import Sender
 from libais.evt._types import Event, Filter, FilterType, Opened, Pattern, event_of
 
 __all__ = [
@@ -147,6 +148,7 @@ class Handle(OpeningHandle[Event | Opened, Channel]):
         self._fetch_in_flight: Future[None] | None = None
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
         self._fetched = EventBuffer(self._waiter.lock())
+        self._sender = Sender(self._connection)
 
     # --- channels ------------------------------------------------------------------------------
 
@@ -191,7 +193,7 @@ class Handle(OpeningHandle[Event | Opened, Channel]):
 
     def _wrap(self, number: int, name: bytes) -> Channel:
         self._channels = {n: channel for n, channel in self._channels.items() if not channel.closed}
-        self._channels[number] = channel = Channel(self, self._fetched, self.call_thread, number, name)
+        self._channels[number] = channel = Channel(self, number, name)
         return channel
 
     def _cancel(self, number: int) -> None:

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterable, Sequence
-from typing import Any
+from collections.abc import Callable, Iterable, Sequence
 
+import libais
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.evt import (
-    EVENT_DATA_MAX,
     EVT_CHANNEL_REQUEST,
     EVT_CLEAR_REQUEST,
-    EVT_PUBLISH_REQUEST,
     EVT_PUBLISH_RESPONSE,
     EVT_SUBSCRIBE_REQUEST,
     EVT_UNSUBSCRIBE_REQUEST,
@@ -19,26 +17,21 @@ from aisexec_ipc.layouts.evt import (
     PATTERNS_MAX,
     EvtChannelRequest,
     EvtClearRequest,
-    EvtEvent,
     EvtPriority,
-    EvtPublishRequest,
+    EvtPublishResponse,
     EvtRequest,
     EvtSubscribeRequest,
     EvtUnsubscribeRequest,
     are_filters_within_limits,
-    pack_event_tail,
     pack_filters,
 )
-from libais._common.buffers import as_bytes
-from libais._common.call_thread import CallThread, awaitable
+from libais._common.call_thread import awaitable
 from libais._common.changes import change
 from libais._common.closing import Closing
 from libais._common.finalizers import postponable_ending, postponable_write
-from libais._common.handle import ServiceHandle
-from libais._common.sa_types import encode, to_time
-from libais.errors import BadHandleError, InvalidParamError, NoResourcesError, TooBigError
-from libais.evt._fetched import EventBuffer
-from libais.evt._types import Pattern, to_filter, to_patterns
+from libais.errors import BadHandleError, NoResourcesError
+from libais.evt._sender import PUBLISH_CALL, OutgoingEvent
+from libais.evt._types import Pattern, to_filter
 
 
 class Channel(Closing):
@@ -50,22 +43,17 @@ class Channel(Closing):
     if the daemon stays unavailable for longer than the handle's `retry_for`.
     """
 
-    def __init__(
-        self,
-        handle: ServiceHandle[Any],
-        fetched: EventBuffer,
-        call_thread: CallThread,
-        number: int,
-        name: bytes,
-    ) -> None:
+    def __init__(self, handle: libais.evt.Handle, number: int, name: bytes) -> None:
         self.name = name
         self.number = number
         """The number that identifies the channel on this connection."""
-        self.call_thread = call_thread
+        self.call_thread = handle.call_thread
         self._handle = handle
-        self._fetched = fetched
+        self._fetched = handle._fetched
         self._subscriptions = itertools.count(1)
         self._closed = False
+        self._has_published = False
+        """True once the daemon has accepted an event, which shows that the channel is open for publishing."""
 
     @property
     def _parent(self) -> object:
@@ -76,10 +64,15 @@ class Channel(Closing):
         """True if the channel or its handle has been closed."""
         return self._closed or self._handle.closed
 
-    def _request(self, what: str, parts: Sequence[Buffer] | Buffer) -> bytes:
+    def _request(
+        self,
+        what: str,
+        parts: Sequence[Buffer] | Buffer,
+        on_response: Callable[[bytes], object] | None = None,
+    ) -> bytes:
         if self._closed:
             raise BadHandleError(f"{what}: the channel is closed")
-        return self._handle._request(what, parts)
+        return self._handle._request(what, parts, on_response=on_response)
 
     @postponable_write
     @change
@@ -102,31 +95,50 @@ class Channel(Closing):
         Raises AccessError without OpenFlag.PUBLISHER, TooBigError, InvalidParamError, and NoResourcesError if
         the limit on retained events is reached.
         """
-        what = "saEvtEventPublish"
-        data = as_bytes(data, what)
-        if len(data) > EVENT_DATA_MAX:
-            raise TooBigError(f"{what}: {len(data)} bytes, limit {EVENT_DATA_MAX}")
-        if not 0 <= priority <= EvtPriority.LOWEST:
-            raise InvalidParamError(f"{what}: priority {priority} is not between 0 and 3")
-        packed, name = to_patterns(patterns), encode(publisher)
-        tail = pack_event_tail(packed, name, b"")
-        event = EvtEvent(
-            event_id=0,
-            publish_time=0,
-            retention_time=to_time(retention_time),
-            publisher_node=0,
-            patterns=len(packed),
-            pattern_bytes=sum(map(len, packed)),
-            data_size=len(data),
-            publisher_size=min(len(name), 0xFFFF),
-            priority=priority,
+        event = OutgoingEvent(
+            data, patterns, priority=priority, retention_time=retention_time, publisher=publisher
         )
-        size = EVT_PUBLISH_REQUEST.size + len(tail) + len(data)
-        head = EVT_PUBLISH_REQUEST.pack(EvtPublishRequest(EvtRequest.PUBLISH, size, self.number, event))
-        answer = self._request(what, (head, tail, data))
-        return self._handle._unpack(what, EVT_PUBLISH_RESPONSE, answer).event_id
+        return event.id if self._try_publish(event) else self._publish(event)
 
-    apublish = change(awaitable(publish))
+    @change
+    async def apublish(
+        self,
+        data: Buffer = b"",
+        patterns: str | bytes | Iterable[str | bytes] = (),
+        *,
+        priority: int = EvtPriority.LOWEST,
+        retention_time: float | None = 0.0,
+        publisher: str | bytes = b"",
+    ) -> int:
+        """The asyncio form of `publish`.  Cancelling it does not stop a call that has already started."""
+        event = OutgoingEvent(
+            data, patterns, priority=priority, retention_time=retention_time, publisher=publisher
+        )
+        if self.call_thread.is_idle and await self._atry_publish(event):
+            return event.id
+        return await self._apublish(event)
+
+    def _try_publish(self, event: OutgoingEvent) -> bool:
+        """Send an event if that needs no wait.  After False, call `_publish`."""
+        return self._may_publish and self._handle._sender.try_send(self.number, event)
+
+    async def _atry_publish(self, event: OutgoingEvent) -> bool:
+        return self._may_publish and await self._handle._sender.atry_send(self.number, event)
+
+    def _publish(self, event: OutgoingEvent) -> int:
+        def request(parts: Sequence[Buffer], on_response: Callable[[bytes], object]) -> EvtPublishResponse:
+            answer = self._request(PUBLISH_CALL, parts, on_response)
+            self._has_published = True
+            return self._handle._unpack(PUBLISH_CALL, EVT_PUBLISH_RESPONSE, answer)
+
+        self._handle._sender.send(self.number, event, self._may_publish, request)
+        return event.id
+
+    _apublish = awaitable(_publish)
+
+    @property
+    def _may_publish(self) -> bool:
+        return self._has_published and not self._closed
 
     def subscribe(self, *patterns: Pattern, subscription: int | None = None) -> int:
         """Subscribe to matching events, and return the subscription's number (saEvtEventSubscribe).

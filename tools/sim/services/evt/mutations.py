@@ -54,6 +54,12 @@ def _evt_deaf() -> Patches:
     return [PLAIN_DELIVERY, (Connections, "deliver", drop)]
 
 
+@mutation("evt-silently-dropped", "events without a response are dropped", "event subscribers")
+def _evt_silently_dropped() -> Patches:
+    plain_requests = engine, "EventRequests", lambda *parts: parts[-1]
+    return [plain_requests, (EvtRequests, "_on_publish_silently", lambda *_: None)]
+
+
 @mutation("evt-no-transfer", "merging partitions do not exchange their retained events", "event retention")
 def _evt_no_transfer() -> Patches:
     return [(Transfer, "start", lambda self: None)]

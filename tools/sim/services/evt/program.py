@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar
 
 from aisexec_ipc.errors import CsError
@@ -12,7 +12,7 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.sa import pack_name
 from aisexec_tools.sim.cluster.history import Incarnation
 from aisexec_tools.sim.programs.caller import Caller
-from aisexec_tools.sim.programs.program import Pending, Recorder, pack
+from aisexec_tools.sim.programs.program import REQUESTS_AT_ONCE, Pending, Recorder, pack
 
 EVENTS_AT_ONCE = 16
 """Maximum number of events that the client fetches with one call."""
@@ -54,6 +54,10 @@ class EvtProgram(Caller):
         self._subscribed = False
         self._retained: list[tuple[int, int]] = []
         """The handle number and event id of each retained event that this client has published."""
+        self._ids: Iterator[int] = iter(())
+        """The event ids that the daemon has reserved for this client."""
+        self._published_on = 0
+        """Handle number of the last channel on which the daemon has accepted an event."""
 
     # Plan verbs.
 
@@ -120,6 +124,41 @@ class EvtProgram(Caller):
 
     # Interaction with the executive.
 
+    def next_requests(self) -> list[bytes]:
+        """Send the leading events without a response where the libraries do: see `_silently`."""
+        if self.can_send:
+            for place in range(min(len(self.todo), REQUESTS_AT_ONCE)):
+                if self.todo[place].answered:
+                    if (silent := self._silently(self.todo[place])) is None:
+                        break
+                    self.todo[place] = silent
+        return super().next_requests()
+
+    def _silently(self, pending: Pending) -> Pending | None:
+        """Return a publish as PUBLISH_SILENTLY, or None if it is retained or has no reserved id."""
+        about = pending.about.about
+        if pending.what != "publish" or about[-1] or about[0] != self._published_on:
+            return None
+        if not (event_id := next(self._ids, 0)):
+            return None
+        layout = evt.EVT_PUBLISH_REQUEST
+        head = layout.unpack(pending.request)
+        head = head._replace(id=EvtRequest.PUBLISH_SILENTLY, event=head.event._replace(event_id=event_id))
+        return pending._replace(request=layout.pack(head) + pending.request[layout.size :], answered=False)
+
+    def on_request_read(self, pending: Pending) -> None:
+        """Record the call.  One without a response has succeeded, and its result is its reserved id."""
+        super().on_request_read(pending)
+        if not pending.answered:
+            event_id = evt.EVT_PUBLISH_REQUEST.unpack(pending.request).event.event_id
+            self._record(pending.about.number, CsError.OK, (event_id,))
+
+    def answer(self, message: bytes) -> None:
+        """Handle a response.  Any response to a publish replaces the reserve of ids."""
+        if self.awaited is not None and self.awaited.what == "publish":
+            self._ids = iter(())
+        super().answer(message)
+
     def ready(self, pending: Pending) -> Pending | None:
         """Skip calls on a channel that could not be opened, and fill in the event id of a clear."""
         about = pending.about.about
@@ -137,15 +176,19 @@ class EvtProgram(Caller):
         return pending._replace(request=request, about=pending.about._replace(about=about))
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
-        """Handle a response: note a failed open, or the id of a retained event."""
+        """Handle a response: note a failed open, the reserved ids, and the id of a retained event."""
         super().answered(pending, error, answer)
         about = pending.about.about
         if pending.what == "open" and error != CsError.OK:
             self._refused = about[0]
             if self._refused == self._number:
                 self._name, self._subscribed = "", False
-        elif pending.what == "publish" and error == CsError.OK and about[-1]:
-            self._retained.append((about[0], evt.EVT_PUBLISH_RESPONSE.unpack(answer).event_id))
+        elif pending.what == "publish" and error == CsError.OK:
+            response = evt.EVT_PUBLISH_RESPONSE.unpack(answer)
+            self._ids = iter(range(response.event_id + 1, response.event_id + 1 + response.reserved))
+            self._published_on = about[0]
+            if about[-1]:
+                self._retained.append((about[0], response.event_id))
 
     def result(self, pending: Pending, error: int, answer: bytes) -> tuple[Any, ...]:
         """Return the event id of a publish, or the events of a take."""

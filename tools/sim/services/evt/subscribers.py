@@ -1,7 +1,7 @@
 """Checker: a subscriber gets every event of its channel that its node delivers.
 
 This covers events delivered after the subscription was acknowledged, and earlier ones that are still retained
-then. Channels that are ever unlinked are exempt.
+then. Channels that are ever unlinked are exempt. A node multicasts every event that it has accepted.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class _Deliveries:
 
 
 def _published(history: History, using: list[ClientHistory]) -> dict[int, Call]:
-    """Return the successful publish calls, by the number of their Totem message."""
+    """Return the successful publish calls, by the number of their Totem message. Each must have one."""
     calls = {
         (program.incarnation, serial(history, call.about[2])): call
         for program in using
@@ -84,6 +84,12 @@ def _published(history: History, using: list[ClientHistory]) -> dict[int, Call]:
             if key in calls and key not in first:
                 first.add(key)
                 found[record.message] = calls[key]
+    for key, call in calls.items():
+        if key not in first:
+            text = (
+                f"node {key[0][0]} accepts #{call.about[2]} at {call.called.at:.6f} and never multicasts it"
+            )
+            raise Violation(PROPERTY, text, (call.called,))
     return found
 
 
