@@ -38,12 +38,12 @@ def unconfirmed(neighbour: Connection) -> list[Connection]:
 def confirm(neighbour: Connection) -> None:
     """Wait until the daemon of `neighbour` has queued all events so far, or has gone.  Raises `Expired`."""
     for connection in unconfirmed(neighbour) if _connections else ():
-        while not _has_confirmed(connection):
+        while not try_confirm(connection):
             neighbour.waiter.sleep(RETRY_PAUSE_MAX)
 
 
-def _has_confirmed(connection: Connection) -> bool:
-    """Make a request that changes nothing.  The daemon handles a connection's requests in order."""
+def try_confirm(connection: Connection) -> bool:
+    """Wait for the response to a request that changes nothing.  Return False if there is no room for it."""
     from aisexec_ipc.layouts.evt import EvtRequest  # imported late: most programs with locks publish nothing
 
     try:

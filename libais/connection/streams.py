@@ -13,6 +13,7 @@ from aisexec_ipc._cleanup import Finally
 from aisexec_ipc.layout import Buffer
 from libais import cpg, evt
 from libais._common import send_check
+from libais._common.call_thread import Part
 from libais._common.changes import arun_change, run_change, with_callers_locks
 from libais._common.closing import Closing
 from libais._common.finalizers import postponable_write
@@ -200,9 +201,11 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
 
     async def _apublish(self, what: str, event: OutgoingEvent, timeout: float | None) -> None:
         link = self._link
-        channel = self._open_channel() if link.call_thread.is_idle else None
-        if not (channel and await channel._atry_publish(event)):
-            await link.acall(what, lambda opened: opened[1]._publish(event), timeout, repeatable=False)
+        channel = self._open_channel()
+        if channel and link.call_thread.is_idle and await channel._atry_publish(event):
+            return
+        part = Part(channel._publish_together, event, event, event.size) if channel else None
+        await link.acall(what, lambda opened: opened[1]._publish(event), timeout, repeatable=False, part=part)
 
     def _open_channel(self) -> evt.Channel | None:
         """Return the channel for an attempt that needs no new connection.  Raises `Expired`."""

@@ -125,6 +125,12 @@ class Channel(Closing):
     async def _atry_publish(self, event: OutgoingEvent) -> bool:
         return self._may_publish and await self._handle._sender.atry_send(self.number, event)
 
+    def _publish_together(self, events: Sequence[OutgoingEvent]) -> list[bool]:
+        """Send the events of several callers, and return for each whether it has been sent."""
+        if self._may_publish:
+            self._handle._sender.send_together(self.number, events)
+        return [event.id != 0 for event in events]
+
     def _publish(self, event: OutgoingEvent) -> int:
         def request(parts: Sequence[Buffer], on_response: Callable[[bytes], object]) -> EvtPublishResponse:
             answer = self._request(PUBLISH_CALL, parts, on_response)

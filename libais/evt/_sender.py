@@ -26,7 +26,7 @@ from aisexec_ipc.layouts.sa import NAME_MAX
 from libais._common import publishers, send_check
 from libais._common.buffers import as_bytes
 from libais._common.sa_types import encode, to_time
-from libais.errors import InvalidParamError, TooBigError, from_os_error
+from libais.errors import InvalidParamError, LibraryError, TooBigError, from_os_error
 from libais.evt._types import to_patterns
 from libais.limits import EVENTS_PER_TURN
 
@@ -50,7 +50,7 @@ Request = Callable[[Sequence[Buffer], Callable[[bytes], object]], EvtPublishResp
 class OutgoingEvent:
     """The encoded arguments of `Channel.publish`.  Raises its errors for invalid ones."""
 
-    __slots__ = ("can_be_refused", "data", "fields", "id", "size", "tail")
+    __slots__ = ("can_be_refused", "data", "fields", "id", "sender", "size", "tail")
 
     def __init__(
         self,
@@ -63,6 +63,8 @@ class OutgoingEvent:
     ) -> None:
         self.id = 0
         """Not 0 once the event has been sent.  It is then never sent again."""
+        self.sender: Sender | None = None
+        """Set if the event has been sent without a response."""
         self.data = data = data if type(data) is bytes else as_bytes(data, PUBLISH_CALL)
         if len(data) > EVENT_DATA_MAX:
             raise TooBigError(f"{PUBLISH_CALL}: {len(data)} bytes, limit {EVENT_DATA_MAX}")
@@ -127,7 +129,7 @@ class Sender:
         parts = event.head(_SILENTLY, channel, event_id), event.tail, event.data
         if not connection.try_send(parts, LIMIT_BULK, event_id, announce):
             return False
-        event.id = event_id
+        event.id, event.sender = event_id, self
         self._sent_at = time.monotonic()
         return not connection.needs_flush
 
@@ -148,11 +150,29 @@ class Sender:
             await asyncio.sleep(0)
         return not self._connection.needs_flush
 
+    def send_together(self, channel: int, events: Sequence[OutgoingEvent]) -> None:
+        """Send the leading events that need no response of their own.  This may wait for the daemon."""
+        connection = self._connection
+        send_check.before_send()
+        with Finally(connection.try_flush):
+            for event in events:
+                if not event.id and connection.unconfirmed + event.size > UNCONFIRMED_EVENT_BYTES_MAX:
+                    publishers.try_confirm(connection)
+                    send_check.before_retry()
+                if not event.id:
+                    self.try_send(channel, event, False)
+                if not event.id:
+                    break
+        if connection.needs_flush:
+            connection.flush()
+
     def send(self, channel: int, event: OutgoingEvent, may_publish: bool, request: Request) -> None:
         """Send an event, and wait for the daemon if necessary.
 
         may_publish: False unless the daemon is known to accept events on the channel.
         """
+        if event.sender not in (None, self):
+            raise LibraryError(f"{PUBLISH_CALL}: the daemon exited or closed the connection")
         try:
             self._connection.check_usable()  # a forked child must not wait for the turn of a parent's thread
             if not event.id:
