@@ -10,6 +10,7 @@ from typing import Any, Generic, TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Finally
+from aisexec_ipc._collector import refuse_if_interrupting
 from aisexec_ipc.layout import Buffer
 from libais import cpg, evt
 from libais._common import send_check
@@ -83,14 +84,19 @@ class Subscription(Stream[H, R, E]):
 
         After `timeout` seconds, it raises TimeoutError, or ConnectionError if the daemon is not running.
         """
-        return self._link.wait(f"receiving from {self._what}", self._get, timeout)
+        check_seconds(timeout)
+        return self._take_pending() or self._link.wait(f"receiving from {self._what}", self._get, timeout)
 
     async def aget(self, timeout: float | None = None) -> E:
+        check_seconds(timeout)
         await self._share_loop()
-        return await self._await_item(timeout)
-
-    async def _await_item(self, timeout: float | None) -> E:
+        if (item := self._take_pending()) is not None:
+            return item
         return await self._link.await_action(f"receiving from {self._what}", self._aget, timeout)
+
+    def _take_pending(self) -> E | None:
+        """Return the next item if that needs neither a wait nor a new connection."""
+        raise NotImplementedError
 
     async def _share_loop(self) -> None:
         """Let the other tasks run now and then, because the calls of a flood never have to wait."""
@@ -218,6 +224,17 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
             raise
         return ready[1][1]
 
+    def _take_pending(self) -> evt.Event | None:
+        refuse_if_interrupting()
+        ready = self._link._ready
+        if ready is None or self._unread or ready[0]._connection.closed:
+            return None
+        event = ready[0]._fetched.take()
+        if event is not None and event.lost:
+            self._on_event(event)
+            return None
+        return event
+
     def _handle_of(self, opened: tuple[evt.Handle, evt.Channel]) -> evt.Handle:
         if not self._is_subscribed:
             raise BadOperationError("", advice="the channel was opened with subscribe=False")
@@ -271,21 +288,7 @@ class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]
         self._unread.append(event)
         return handle
 
-    def get(self, timeout: float | None = None) -> cpg.Deliver | cpg.ConfigChange:
-        """Wait for the next item.  None waits indefinitely, also for the daemon.
-
-        After `timeout` seconds, it raises TimeoutError, or ConnectionError if the daemon is not running.
-        """
-        check_seconds(timeout)
-        return self._take_pending() or super().get(timeout)
-
-    async def aget(self, timeout: float | None = None) -> cpg.Deliver | cpg.ConfigChange:
-        check_seconds(timeout)
-        await self._share_loop()
-        return self._take_pending() or await self._await_item(timeout)
-
     def _take_pending(self) -> cpg.Deliver | cpg.ConfigChange | None:
-        """Return the next item if that needs neither a wait nor a new connection."""
         ready = self._link._ready
         if ready is None or self._unread or ready[0]._connection.closed:
             return None

@@ -57,16 +57,16 @@ from aisexec_ipc.layouts.lck import (
 )
 from aisexec_ipc.layouts.sa import NAME_MAX
 from aisexec_ipc.waiting import GeventWaiter, Waiter, poll_now
-from libais._common import send_check
+from libais._common import publishers, send_check
 from libais._common.changes import run_under
 from libais._common.finalizers import postponable_ending, postponed
-from libais._common.finalizing import finalizing
+from libais._common.finalizing import finalizing, wait_for_events
 from libais._common.held_locks import held_locks
 from libais._common.listings import Listings
 from libais._common.node_probe import node_probe
 from libais._common.owners import current_owner
 from libais._common.sa_types import Name, decode, encode, packed_name
-from libais._common.threads import cancellable, finished, in_thread, threaded, threaded_list
+from libais._common.threads import cancellable, finished, in_thread, threaded, threaded_list, to_completion
 from libais._common.types import Dispatch
 from libais._common.waiting_calls import WaitingHandle
 from libais.errors import (
@@ -352,6 +352,7 @@ class Handle(WaitingHandle[Lost]):
         held_locks.remove(lock)
         self._locks.pop(lock.id, None)
         if lock._resource and not self.closed:
+            publishers.confirm(self._connection)
             if not (self._shares_requests() and release_in_batch(self, lock)):
                 self._request_unlock(lock.id)
             self._idle.reclaim(lock)
@@ -359,6 +360,8 @@ class Handle(WaitingHandle[Lost]):
     def _release_briefly(self, lock: Lock) -> bool:
         held_locks.remove(lock)
         self._locks.pop(lock.id, None)
+        if publishers.unconfirmed(self._connection):
+            return False
         if self._batcher.is_crowded or not can_call_briefly(self._connection):
             return False
         if is_released := BriefCall(self._connection).run(unlock_request(lock.id)):
@@ -369,6 +372,8 @@ class Handle(WaitingHandle[Lost]):
         """Continue `_release_briefly` in a batch.  Return False if a thread must do so instead."""
         from libais.lck import _tasks
 
+        if publishers.unconfirmed(self._connection):
+            return False
         return self._batcher.is_usable and await _tasks.arelease_in_batch(self, self._calls_of_tasks(), lock)
 
     def _release_later(self, lock: Lock) -> None:
@@ -387,6 +392,7 @@ class Handle(WaitingHandle[Lost]):
 
     def _request_unlock(self, number: int) -> None:
         self._batcher.wait_for_answer(number)
+        publishers.confirm(self._connection)
         try:  # noqa: SIM105 - contextlib.suppress costs three calls in every release
             self._request("saLckResourceUnlock", unlock_request(number))
         except (NotExistError, LibraryError, BadHandleError):
@@ -524,6 +530,8 @@ class Handle(WaitingHandle[Lost]):
     @finalizing
     def close(self) -> None:
         """Disconnect and release all locks. Blocked calls raise BadHandleError. It is safe to repeat."""
+        if self._locks:
+            wait_for_events(self._connection)
         if self._close_releases:
             for lock in self._locks.copy().values():
                 lock._disown()
@@ -537,6 +545,13 @@ class Handle(WaitingHandle[Lost]):
             self._probe.remove_owner(self)
         if getattr(self, "_values", None) is not None:
             self._leaders().close()
+
+    async def aclose(self) -> None:
+        """Close the handle from asyncio.  See `close`.  It is closed even if the task is cancelled."""
+        if self._locks and publishers.unconfirmed(self._connection):
+            await to_completion(self.close)
+        else:
+            await super().aclose()
 
     # --- administration ------------------------------------------------------------------------
 
