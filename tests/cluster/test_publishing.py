@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import multiprocessing
 import os
 import queue
 import signal
@@ -260,6 +261,31 @@ def test_burst_stops_at_a_lost_lock(cluster):
             publisher.publish()
         with pytest.raises(libais.LockLostError):
             asyncio.run(publisher.apublish())
+
+
+def test_forked_child_uses_neither_the_ids_nor_the_turn_of_its_parent(cluster):
+    name = next(NAMES)
+    subscriber, publisher = cluster.events(name, "wanted"), warmed_up(cluster.events(name, subscribe=False))
+
+    def child():
+        with pytest.raises(errors.BadHandleError, match="after fork"):
+            channel.publish(b"", "wanted")
+        with cluster.lock(name):
+            for _ in range(5):
+                publisher.publish(b"child", "wanted")
+
+    with evt.Handle(retry_for=TIMEOUT) as handle:
+        channel = warmed_up(handle.open(name))
+        channel.publish()
+        with handle._sender._turn:
+            process = multiprocessing.get_context("fork").Process(target=child, daemon=True)
+            process.start()
+    process.join(TIMEOUT)
+    assert process.exitcode == 0
+    publisher.publish(b"parent", "wanted")
+    events = received(subscriber, 6)
+    assert [event.data for event in events] == [*[b"child"] * 5, b"parent"]
+    assert len({event.event_id for event in events}) == 6
 
 
 def interrupted_release(lock):
