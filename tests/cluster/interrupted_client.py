@@ -314,6 +314,29 @@ def events(client):
 
 
 @case
+def events_with_a_response(client):
+    """The retained event takes a reserved id, or renews the reserve."""
+    channel = client.events
+    channel.publish(b"1")
+    yield lambda: channel.publish(b"2", retention_time=0.001)
+    channel.publish(b"3")
+    assert b"".join(before_marker(channel.publish, lambda: channel.get(TIMEOUT).data)) in (b"13", b"123")
+
+
+@case
+def release_after_events(client):
+    channel = client.events
+
+    def call():
+        with client.cluster.lock(client.name):
+            channel.publish(b"1")
+
+    yield call
+    client.assert_free(client.name)
+    assert before_marker(channel.publish, lambda: channel.get(TIMEOUT).data) in ([], [b"1"])
+
+
+@case
 def group(client):
     group = client.group
     group.send(b"1")
