@@ -35,6 +35,10 @@ class Clues:
         self._written: dict[int, set[Entry]] = defaultdict(set)
         self._lasted: dict[bytes, dict[int, int]] = defaultdict(dict)
         """For each key, and each revision that has written it, the last revision known to have that entry."""
+        self._created: dict[int, set[bytes]] = defaultdict(set)
+        """The keys that each revision is known to have created."""
+        self._existed: dict[bytes, dict[int, int]] = defaultdict(dict)
+        """For each key, and each revision that has created it, the last revision known to have written it."""
         seen: list[tuple[float, float]] = [(call.header.revision, call.ended) for call in served]
         for call in served:
             for one, found in carried_out(call.request, call.result):
@@ -61,6 +65,9 @@ class Clues:
     def _note(self, entry: Entry, revision: int) -> None:
         if entry.value:
             self._written[entry.mod_revision].add(entry)
+        self._created[entry.create_revision].add(entry.key)
+        existed = self._existed[entry.key]
+        existed[entry.create_revision] = max(entry.mod_revision, existed.get(entry.create_revision, 0))
         lasted = self._lasted[entry.key]
         lasted[entry.mod_revision] = max(revision, lasted.get(entry.mod_revision, 0))
 
@@ -81,7 +88,12 @@ class Clues:
         """Return False if some answer shows that a revision does not have these events."""
         if not self._written[revision] <= {event.entry for event in events}:
             return False
+        if not self._created[revision] <= {event.entry.key for event in events if event.entry.version == 1}:
+            return False
         for event in events:
+            for since, until in self._existed[event.entry.key].items():
+                if since < revision <= until and event.entry.create_revision != since:
+                    return False
             if any(since < revision <= until for since, until in self._lasted[event.entry.key].items()):
                 return False
         return all(stream.agrees(revision, events) for stream in self._streams)
