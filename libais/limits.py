@@ -24,7 +24,7 @@ CONNECTION_TIMEOUT: Final = 30.0
 # If the daemon enforces a call's timeout, a connection waits this much longer for the answer.
 ANSWER_MARGIN: Final = 2.0
 
-# The lock names that a handle keeps open for later locks.  The least recently used one is closed first.
+# The lock names that a handle keeps open for later locks.  The least recently used are closed first.
 IDLE_LOCK_NAMES_MAX: Final = 128
 # At that limit, a handle closes this many with one request.
 LOCK_NAMES_CLOSED_AT_ONCE: Final = 16

@@ -214,7 +214,7 @@ LOCKS: Final = (
     Limit(
         "Unused lock names that a Python handle keeps open",
         count(library.IDLE_LOCK_NAMES_MAX),
-        "The least recently used name is closed.",
+        "The least recently used names are closed.",
     ),
     Limit(
         "Names that have a leader's value",
