@@ -1,13 +1,14 @@
 """The lock requests and releases of asyncio tasks.  At most three threads serve all tasks of one handle.
 
-A lone task makes a brief call in its event loop, and other tasks share a batch.  A request that neither way
-can deliver becomes an ordinary call in the thread of `TaskCalls`.
+A lone task makes a brief call in its event loop, and overlapping tasks share a batch.  A request that neither
+way can deliver becomes an ordinary call in the thread of `TaskCalls`.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import functools
 import time
 from collections import deque
@@ -99,7 +100,7 @@ class TaskCalls:
             if self._newest.get(name) is future:
                 self._newest.pop(name, None)
 
-        future = self._newest[name] = self._thread.submit(call)
+        future = self._newest[name] = self._thread.submit(lambda: contextvars.Context().run(call))
         self._thread.submit(forget)  # a cancelled call is done before the earlier ones
         return future
 

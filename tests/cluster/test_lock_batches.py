@@ -11,6 +11,7 @@ import time
 import pytest
 
 import libais
+from aisexec_ipc import deadline
 from aisexec_ipc._collector import is_interrupting
 from aisexec_ipc.connection import IpcError
 from aisexec_ipc.errors import CsError
@@ -158,6 +159,22 @@ def test_tasks_time_out_and_leave_no_lock_while_the_daemon_hangs(handle, competi
         os.kill(handle.executive_pid, signal.SIGCONT)
     assert {type(one) for one in results} == {lck.LockedError}
     assert_all_granted(run("tasks", competitor, new_names("hung", 200)))
+
+
+def test_withdrawal_of_a_task_outlasts_its_deadline(handle, competitor):
+    def note_deadline(request):
+        if request == LckRequest.UNLOCK:
+            deadlines.append(deadline.current.get())
+
+    async def main():
+        await handle.aexclusive("outlasts")
+
+    deadlines = []
+    Tap(handle._connection, note_deadline)
+    with competitor.exclusive("outlasts"), pytest.raises(TimeoutError), libais.timeout(1.0):
+        asyncio.run(main())
+    wait_until(lambda: deadlines, TIMEOUT, "the unlock")
+    assert deadlines == [None]
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
