@@ -126,7 +126,7 @@ class ReplicaRecord(NamedTuple):
 
     @staticmethod
     def undecided(time: int) -> ReplicaRecord:
-        """Return a record in which no replica is current, and which outranks all that are older than `time`."""
+        """Return a record in which no replica is current, and which outranks all from before `time`."""
         return ReplicaRecord(_epoch_at(time), 0, frozenset(), frozenset())
 
     @property
