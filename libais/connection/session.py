@@ -167,16 +167,22 @@ class Link(Generic[H, R]):
         repeatable: bool = True,
         is_read: bool = False,
         part: Part | None = None,
+        has_begun: bool = False,
     ) -> T:
-        """Run an action as `call` does, in the link's thread.  The timeout includes the wait for it."""
+        """Run an action as `call` does, in the link's thread.  The timeout includes the wait for it.
+
+        has_begun: the action only completes a change, which may take effect even if the action never runs.
+        """
         notice_fork()
         self.session.note_caller()
         check_seconds(timeout)
         seconds = self.session.timeout if timeout is None else timeout
         run = functools.partial(self._run, what, action, None, 0.0, repeatable, is_read)
-        return await self._timed(what, self.call_thread.call(run, seconds, part), seconds, is_read)
+        return await self._timed(what, self.call_thread.call(run, seconds, part), seconds, is_read, has_begun)
 
-    async def _timed(self, what: str, call: Awaitable[T], seconds: float | None, is_read: bool) -> T:
+    async def _timed(
+        self, what: str, call: Awaitable[T], seconds: float | None, is_read: bool, has_begun: bool = False
+    ) -> T:
         """Wait for the call of a thread, and explain its timeout."""
         try:
             return await call
@@ -185,7 +191,7 @@ class Link(Generic[H, R]):
             expired.directory = self.session.directory
             raise
         except CallTimedOutError as timed_out:
-            has_no_effect = is_read or not timed_out.has_begun
+            has_no_effect = is_read or not (has_begun or timed_out.has_begun)
         state = await self.session.anode_state()
         what = f"{what} timed out after {seconds:.3g} s"
         raise with_builtin(timeout_error(what, has_no_effect, state, self.timeout_advice))

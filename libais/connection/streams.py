@@ -211,7 +211,14 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
         if channel and link.call_thread.is_idle and await channel._atry_publish(event):
             return
         part = Part(channel._publish_together, event, event, event.size) if channel else None
-        await link.acall(what, lambda opened: opened[1]._publish(event), timeout, repeatable=False, part=part)
+        await link.acall(
+            what,
+            lambda opened: opened[1]._publish(event),
+            timeout,
+            repeatable=False,
+            part=part,
+            has_begun=event.id != 0,
+        )
 
     def _open_channel(self) -> evt.Channel | None:
         """Return the channel for an attempt that needs no new connection.  Raises `Expired`."""
