@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from aisexec_ipc._ring import RingError
-from aisexec_ipc.layouts import cpg, evs, evt
+from aisexec_ipc.layouts import cpg, evs, evt, lck
 from aisexec_ipc.layouts.headers import REQUEST_HEADER
 from aisexec_ipc.limits import READ_BYTES_MAX
 from aisexec_ipc.server.connection import Connection
@@ -22,6 +22,19 @@ REPORTED_AS_SENT: Final[Mapping[str, frozenset[int]]] = {
     evt.SERVICE_NAME: frozenset({evt.EvtRequest.PUBLISH_SILENTLY}),
 }
 """The ids of the requests that a backlog consists of, by service.  Other services are never kept waiting."""
+
+CLOSED_AFTER: Final[Mapping[str, str]] = {lck.SERVICE_NAME: evt.SERVICE_NAME}
+"""The locks of a process that has ended pass on after its events, unless these have to wait for room."""
+
+
+def is_being_served(conn: Connection) -> bool:
+    """Return True if a connection has requests left that wait only for their turn."""
+    if conn.stopped:
+        return False
+    try:
+        return bool(conn.held) or conn.request_ring.pending() > 0
+    except RingError:
+        return False
 
 
 def load_next(conn: Connection, count: int) -> bool:

@@ -35,6 +35,7 @@ from aisexec_ipc.limits import (
     RING_SHARE_RESERVED,
 )
 from aisexec_ipc.ringset import Credentials, RingSet
+from aisexec_ipc.server import backlogs
 from aisexec_ipc.server._state import ServerState
 from aisexec_ipc.server.acceptor import READ, Acceptor, Poll
 from aisexec_ipc.server.connection import DISCONNECTED, Connection, process_name
@@ -56,6 +57,11 @@ NORMAL_CLOSE_REASONS = (DISCONNECTED, SERVER_STOPS)
 
 NON_URGENT_TIMERS = frozenset({"handshakes", "accept", "retry", "refill"})
 """The names of the timers that do not make the server count as busy."""
+
+CLOSE_DELAY_MAX = 0.25
+"""The most seconds by which a process's events delay the close of its locks.  It may still be publishing."""
+
+CLOSE_DELAY_STEP = 0.001
 
 
 def refill_delay(before: float, left: float) -> float:
@@ -153,6 +159,8 @@ class Server(ServerState):
         self.requests = Requests(handler, self._on_deferral_changed, self._failed, self.stats, clock)
         self._backlogs: dict[str, set[int]] = {service: set() for service in self._services}
         """The ids of the disconnected clients that stay in `connections` for their backlogs, by service."""
+        self._delayed: dict[int, tuple[float, list[Connection]]] = {}
+        """The disconnected clients by id whose close follows other connections' requests, and since when."""
         self._next_id = 1
         self._levels = dict.fromkeys(self._services, 0)
         self.by_fd = {}
@@ -209,7 +217,7 @@ class Server(ServerState):
             return
         for conn in list(self.connections.values()):
             conn.close(SERVER_STOPS)
-            if conn.draining:
+            if conn.draining or conn.id in self._delayed:
                 self.closing.append(conn)
         while self.closing:
             self._close(self.closing.popleft())
@@ -622,7 +630,7 @@ class Server(ServerState):
         conn.draining = False
         if conn.fd in self.by_fd:
             self._stop_watching_client(conn)
-            if keeps_backlog and self._begin_backlog(conn):
+            if keeps_backlog and (self._begin_backlog(conn) or self._delay_close(conn)):
                 return
         self._release(conn)
 
@@ -643,10 +651,32 @@ class Server(ServerState):
         self._handler.hung_up(conn)
         return True
 
+    def _delay_close(self, conn: Connection) -> bool:
+        """Keep a closed connection as `backlogs.CLOSED_AFTER` demands.  Return whether it has to wait."""
+        service, pid = backlogs.CLOSED_AFTER.get(conn.service), conn.creds.pid
+        if service is None or self._by_process[pid] == 1:
+            return False
+        own = (one for one in self.connections.values() if one.service == service and one.creds.pid == pid)
+        if not (ahead := list(filter(backlogs.is_being_served, own))):
+            return False
+        self._delayed[conn.id] = self._clock(), ahead
+        self.after("delayed", CLOSE_DELAY_STEP, self._close_delayed)
+        return True
+
+    def _close_delayed(self) -> None:
+        for number, (since, ahead) in list(self._delayed.items()):
+            waits = any(one.id in self.connections and backlogs.is_being_served(one) for one in ahead)
+            if not waits or self._clock() >= since + CLOSE_DELAY_MAX:
+                del self._delayed[number]
+                self.schedule_close(self.connections[number])
+        if self._delayed:
+            self.after("delayed", CLOSE_DELAY_STEP, self._close_delayed)
+
     def _release(self, conn: Connection) -> None:
         """Free a connection and tell the handler, with no request in between: Finalize relies on that."""
         del self.connections[conn.id]
         self._backlogs[conn.service].discard(conn.id)
+        self._delayed.pop(conn.id, None)
         self._by_process[conn.creds.pid] -= 1
         if not self._by_process[conn.creds.pid]:
             del self._by_process[conn.creds.pid]

@@ -326,6 +326,43 @@ def test_events_precede_the_release_of_a_lock(ring, acquire, release):
             assert [event.event_id for event in received(subscriber, count + 1)][-1] == last
 
 
+def test_events_of_a_killed_holder_precede_those_of_the_next(cluster):
+    """The daemon finds the burst and the end of the program at the same time."""
+    name, count = next(NAMES), 900
+    context = multiprocessing.get_context("fork")
+    is_ready, may_publish = context.Event(), context.Event()
+
+    async def burst(publisher):
+        await asyncio.gather(*(publisher.apublish(b"", "wanted") for _ in range(count)))
+
+    def holder():
+        with libais.connect(timeout=TIMEOUT) as own, own.lock(name):
+            publisher = warmed_up(own.events(name, subscribe=False))
+            is_ready.set()
+            may_publish.wait(TIMEOUT)
+            asyncio.run(burst(publisher))
+            os.kill(os.getpid(), signal.SIGKILL)
+
+    process = context.Process(target=holder, daemon=True)
+    process.start()
+    assert is_ready.wait(TIMEOUT)
+    subscriber = cluster.events(name, "wanted")
+
+    def successor():
+        with locks.exclusive(name, TIMEOUT):
+            return subscriber.publish(b"", "wanted")
+
+    with lck.Handle() as locks, ThreadPoolExecutor(1) as pool:
+        last = pool.submit(successor)
+        wait_until(lambda: any(one.waits for one in locks.taken()), TIMEOUT, "the successor waits")
+        with paused(subscriber):
+            may_publish.set()
+            process.join(TIMEOUT)
+        assert process.exitcode == -signal.SIGKILL
+        last.result()
+    assert [event.event_id for event in received(subscriber, count + 1)].index(last.result()) == count
+
+
 def test_release_does_not_wait_for_another_daemon(cluster):
     with dev_node() as other, other.selected(), evt.Handle(retry_for=TIMEOUT) as handle:
         channel = warmed_up(handle.open("elsewhere"))

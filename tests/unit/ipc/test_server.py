@@ -1126,6 +1126,47 @@ def test_backlogs_are_limited_by_refusing_their_services_new_clients(sending, mo
     assert sending.client().error == 0
 
 
+@pytest.fixture
+def holding(sending: World, monkeypatch: pytest.MonkeyPatch) -> World:
+    """Return a world whose second service stands for the locks, and whose first stands for the events."""
+    monkeypatch.setattr(backlogs, "CLOSED_AFTER", {SERVICE + "b": SERVICE})
+    monkeypatch.setattr(server_module, "CLOSE_DELAY_MAX", 60.0)
+    return sending
+
+
+def test_events_of_a_process_precede_the_close_of_its_locks(holding: World, monkeypatch) -> None:
+    events, locks, toy = holding.client(), holding.client(SERVICE + "b"), holding.toy
+    seen_at_close = {}
+    monkeypatch.setattr(toy, "closed", lambda conn: seen_at_close.update({conn.id: len(toy.seen)}))
+    toy.room = None
+    numbered(events, range(180))
+    locks.close()
+    events.close()
+    until(lambda: len(seen_at_close) == 2)
+    assert seen_at_close == {1: 180, 2: 180}
+
+
+def test_events_without_room_delay_no_close(holding: World) -> None:
+    events, locks = holding.client(), holding.client(SERVICE + "b")
+    numbered(events, range(5))
+    events.close()
+    locks.close()
+    until(lambda: holding.toy.closed_ids == [2])
+
+
+@pytest.mark.parametrize("ending", ["limit", "stop"])
+def test_unannounced_events_delay_a_close_only_briefly(holding: World, monkeypatch, ending: str) -> None:
+    events, locks = holding.client(), holding.client(SERVICE + "b")
+    events.send(request(SILENT), announce=False)
+    locks.close()
+    until(lambda: holding.server._delayed)
+    if ending == "stop":
+        holding.server.stop()
+    else:
+        monkeypatch.setattr(server_module, "CLOSE_DELAY_MAX", 0.0)
+    until(lambda: 2 in holding.toy.closed_ids)
+
+
 def test_stop_ends_a_backlog(sending: World) -> None:
     client = sending.client()
     numbered(client, range(5))
