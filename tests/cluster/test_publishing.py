@@ -203,6 +203,29 @@ def test_publisher_times_out_behind_a_hung_daemon_and_loses_nothing(cluster, siz
     assert ids in (got, got[:-1])
 
 
+def test_timeout_of_a_task_admits_that_its_event_may_arrive(cluster, monkeypatch):
+    """The socket is full, so the tasks wait in the queue although their events are in the ring."""
+    monkeypatch.setattr("libais._common.node_probe.QUORUM_QUERY_TIMEOUT", 0.05)
+    name = next(NAMES)
+    publisher, subscriber = warmed_up(cluster.events(name, subscribe=False)), cluster.events(name, "wanted")
+
+    async def main():
+        while not connection_of(publisher).needs_flush:
+            with contextlib.suppress(TimeoutError):
+                publisher.publish(b"", "filler", timeout=0.05)
+        calls = [publisher.apublish(bytes([number]), "wanted", timeout=0.3) for number in range(3)]
+        # This one cannot go without a response, so it takes the thread while the others yield.
+        ahead = publisher.apublish(b"", "filler", timeout=0.6, retention_time=0.001)
+        return await asyncio.gather(*calls, ahead, return_exceptions=True)
+
+    with paused(publisher):
+        results = asyncio.run(main())
+    publisher.publish(b"last", "wanted")
+    arrived = list(iter(lambda: subscriber.get(TIMEOUT).data, b"last"))
+    assert arrived
+    assert all("may still take effect" in str(results[data[0]]) for data in arrived)
+
+
 def test_event_of_a_task_is_announced_when_its_call_returns_or_is_cancelled(ends):
     publisher, subscriber = ends
 
