@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from contextlib import contextmanager
+
+from aisexec_tools.aisctl.entities import connect
 from aisexec_tools.sim.cluster.run import simulation_of
 from aisexec_tools.sim.plans.plan import parse
 
@@ -25,6 +28,12 @@ class Scripted:
         command = self._terminal.run(self.nodes[on], "aisctl", *line.split(), given=self.files)
         assert status in (None, command.status), f"{line}\n{command.output}{command.errors}"
         return command
+
+    @contextmanager
+    def connected(self, on=1):
+        """Provide a handle of `libais.amf_admin`, as a script in Python would have."""
+        with self._terminal._on(self.nodes[on], {}), connect() as amf:
+            yield amf
 
     def shut_down(self, nodeid):
         node = self.nodes[nodeid]

@@ -10,6 +10,7 @@ import pytest
 from aisexec.services.failover.amf.engine import Amf
 from aisexec_tools.aisctl.main import COMMANDS
 from aisexec_tools.sim.operations import terminal
+from libais.amf_admin import Operation
 from tests.sim.scripted import Scripted
 
 WEB = "service web {\n nodes = node1 node2 node3\n run = /bin/program\n}\n"
@@ -52,7 +53,9 @@ SCRIPTS = {
         Step("service start web", 0, "web healthy node1"),
         Step("service move web node2", 0, "web healthy node2"),
         Step("service stop web/node2 --terminate", 0, "web healthy node1"),
+        Step("service start web/node2 --idle", 0, '"admin": "locked",', "service show web --json"),
         Step("service start web/node2"),
+        Step("service start web/node2 --idle", 1),
         Step("node standby node1", 0, "node1 standby"),
         Step("service move web node1", 1),
         Step("node unstandby node1", 0, "node1 online"),
@@ -64,6 +67,16 @@ SCRIPTS = {
         Step("service promote web node2 --accept-data-loss", 1),
         Step("config apply amf.conf"),
         Step("state go-on"),
+    ],
+    "idle processes": [
+        Step("node standby node1 --drain", 0, "node standby --drain node1", "service history node1"),
+        Step("node standby node1 --terminate", 0, "node standby --terminate node1", "service history node1"),
+        Step("node unstandby node1 --idle", 0, "node1 standby"),
+        Step("node unstandby node1", 0, "web on node1:", "service why node1"),
+        Step("node unstandby node1 --idle", 1),
+        Step("node standby node1 --terminate --no-wait", 64),
+        Step("node standby node1 --drain --rolling", 64),
+        Step("service stop safSu=node2,safSg=web,safApp=web", 0, "web on node3:", "service why cluster"),
     ],
     "maintenance": [
         Step("maintenance on --service web", 0, "on for the service web", "maintenance"),
@@ -169,6 +182,16 @@ def test_exit_status_shows_the_state_and_a_repetition_changes_nothing(script, mo
             check(cluster, step)
         else:
             step(cluster)
+
+
+@pytest.mark.parametrize("operations", [[Operation.LOCK], [Operation.LOCK, Operation.LOCK_INSTANTIATION]])
+def test_start_undoes_the_lock_of_a_group(operations):
+    cluster, group = Scripted(WEB), "safSg=web,safApp=web"
+    for operation in operations:
+        with cluster.connected() as amf:
+            assert amf.order(operation, group)
+        assert "stopped" in cluster.run("status --wait").output
+    assert "web runs on" in cluster.run(f"service start {group}").output
 
 
 def test_every_command_that_sets_a_state_has_a_row():

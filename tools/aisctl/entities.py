@@ -69,14 +69,16 @@ def find_service(rows: Sequence[Row], name: str) -> list[Row]:
     found = [row for row in services if name in (row.label, row.name)]
     if len(found) > 1:
         raise CommandError(f"{name!r} is ambiguous; write one of: {' '.join(row.name for row in found)}")
-    found = found or [row for row in services if short_name(row.of) == name]
+    found = found or [row for row in services if name in (short_name(row.of), row.of)]
     if not found:
         raise no_such("service", name, (row.label for row in services))
     return found
 
 
 def find_targets(rows: Sequence[Row], name: str) -> list[Row]:
-    """Return the instances for SERVICE, or the unit for SERVICE/NODE."""
+    """Return the instances for SERVICE, or the unit for SERVICE/NODE or for its distinguished name."""
+    if named := [row for row in rows if row.entity is Entity.UNIT and row.name == name]:
+        return named
     service, _, node = name.rpartition("/")
     if not service or any(row.entity is Entity.INSTANCE and row.label == name for row in rows):
         return find_service(rows, name)
@@ -89,6 +91,17 @@ def find_targets(rows: Sequence[Row], name: str) -> list[Row]:
             f"{service} cannot run on {node!r}, only on {', '.join(row.label for row in units)}"
         )
     return found
+
+
+def find_subjects(rows: Sequence[Row], name: str) -> list[Row]:
+    """Like `find_targets`, for a command that only reads. Another name may be a node, or `cluster`."""
+    try:
+        return find_targets(rows, name)
+    except CommandError:
+        others = (row for row in rows if row.entity in (Entity.CLUSTER, Entity.NODE))
+        if found := [row for row in others if name in (row.name, row.label)]:
+            return found[:1]
+        raise
 
 
 def find_node(name: str) -> NodeHealth:
@@ -137,6 +150,14 @@ def active_nodes(rows: Sequence[Row], services: Sequence[Row]) -> dict[str, list
 def is_settled(rows: Sequence[Row]) -> bool:
     """Return True if no start or stop is in progress anywhere."""
     return all(row.confirmed for row in rows if row.entity is Entity.ASSIGNMENT)
+
+
+drain_option = click.option(
+    "--drain", is_flag=True, help="Let an AMF-aware application finish its current work first."
+)
+idle_option = click.option(
+    "--idle", is_flag=True, help="Only undo --terminate: AMF-aware processes start, but get no work."
+)
 
 
 def waiting_options(command: F) -> F:
@@ -196,6 +217,17 @@ class Request:
             self.wait(lambda rows: watch.has_arrived(rows) and is_over(rows))
         elif is_change or operation in AWAITED_IF_REPEATED:
             self.wait(is_complete or is_over)
+
+    def unlock(self, row: Row, *, idle: bool) -> None:
+        """Let an entity's processes run. Unless it is to stay `idle`, let it have assignments, too."""
+        if row.admin == Admin.LOCKED_INSTANTIATION:
+            self.send(Operation.UNLOCK_INSTANTIATION, row.name)
+        elif idle and row.admin == Admin.LOCKED:
+            self.confirm_locked(row)
+        elif idle:
+            raise CommandError(f"{self._subject} is not stopped, so --idle has nothing to undo")
+        if not idle:
+            self.send(Operation.UNLOCK, row.name)
 
     def confirm_locked(self, row: Row) -> None:
         """Repeat an entity's lock. A daemon without quorum refuses that, because its status may be stale."""

@@ -18,9 +18,11 @@ from aisexec_tools.aisctl.entities import (
     complete_node,
     complete_service,
     connect,
+    drain_option,
     find_host,
     find_node,
     find_service,
+    idle_option,
     require_quorum,
     short_name,
     waiting_options,
@@ -71,8 +73,10 @@ def list_() -> None:
 @click.command()
 @node_argument
 @click.option("--rolling", is_flag=True, help="Move a few services at a time, so that each is down briefly.")
+@drain_option
+@click.option("--terminate", is_flag=True, help="Also stop idle AMF-aware processes.")
 @waiting_options
-def standby(node: str, rolling: bool, no_wait: bool, timeout: float) -> int:
+def standby(node: str, rolling: bool, drain: bool, terminate: bool, no_wait: bool, timeout: float) -> int:
     """Move all services off a node, and keep them off until `aisctl node unstandby`.
 
     The node keeps its vote. A service that no other node can run stops, and the command warns of that.
@@ -83,6 +87,10 @@ def standby(node: str, rolling: bool, no_wait: bool, timeout: float) -> int:
     batch. Services with failback, apart or prefer_apart, and those that cannot be moved, leave last and all
     at once. If a move fails or you interrupt the moves, the node is not on standby; repeat the command.
     """
+    if terminate and no_wait:
+        raise click.UsageError("--terminate cannot be used with --no-wait.", click.get_current_context())
+    if drain and rolling:
+        raise click.UsageError("Use either --drain or --rolling.", click.get_current_context())
     with connect() as amf, naming_unmounts(amf, no_wait), naming_kills(amf, no_wait):
         rows = amf.entities()
         _warn_of_catching_up(amf)
@@ -98,7 +106,8 @@ def standby(node: str, rolling: bool, no_wait: bool, timeout: float) -> int:
         if host.admin == Admin.LOCKED_INSTANTIATION:
             request.confirm_locked(host)
         else:
-            request.send(Operation.LOCK, host.name)
+            drains = drain and host.admin == Admin.UNLOCKED
+            request.send(Operation.SHUTDOWN if drains else Operation.LOCK, host.name)
         if no_wait:
             return request.finish(f"{host.label} is on standby.")
         request.wait_until_stopped([host])
@@ -107,6 +116,8 @@ def standby(node: str, rolling: bool, no_wait: bool, timeout: float) -> int:
         if left := _assignments(rows, host):
             text = f"{host.label} is on standby, but {left[0].label} has not left it."
             raise CommandError(f"{text}\n{amf.why(left[0].name)}", details={"changed": request.changed})
+        if terminate:
+            request.send(Operation.LOCK_INSTANTIATION, host.name)
         nodes = active_nodes(rows, moving)
         for label in (label for label, where in nodes.items() if not where):
             output.warn(f"{label} is not running any more; see `aisctl service why {label}`")
@@ -133,8 +144,9 @@ def _assignments(rows: Sequence[Row], host: Row) -> list[Row]:
 
 @click.command()
 @node_argument
+@idle_option
 @waiting_options
-def unstandby(node: str, no_wait: bool, timeout: float) -> int:
+def unstandby(node: str, idle: bool, no_wait: bool, timeout: float) -> int:
     """Let a node run services again. Running services move back only if they have failback."""
     with connect() as amf, naming_kills(amf, no_wait):
         rows = amf.entities()
@@ -142,9 +154,9 @@ def unstandby(node: str, no_wait: bool, timeout: float) -> int:
             return _needs_no_standby(Request(amf, named.name, no_wait, timeout), named.name)
         host = find_host(rows, node)
         request = Request(amf, host.label, no_wait, timeout)
-        if host.admin == Admin.LOCKED_INSTANTIATION:
-            request.send(Operation.UNLOCK_INSTANTIATION, host.name)
-        request.send(Operation.UNLOCK, host.name)
+        request.unlock(host, idle=idle)
+        if idle:
+            return request.finish(f"{host.label} stays on standby, but its idle processes may run.")
         return request.finish(f"{host.label} may run services.")
 
 

@@ -16,9 +16,12 @@ from aisexec_tools.aisctl.entities import (
     complete_node,
     complete_service,
     connect,
+    drain_option,
     find_host,
     find_service,
+    find_subjects,
     find_targets,
+    idle_option,
     is_settled,
     short_name,
     waiting_options,
@@ -114,6 +117,8 @@ def _units(rows: Sequence[Row], instances: Sequence[Row]) -> Iterator[dict[str, 
             "dn": unit.name,
             "role": word,
             "state": word if is_doubted else STATES[Presence(unit.presence)],
+            "admin": Admin(unit.admin).name.lower(),
+            "since": (role or unit).since / 1e9 or None,
             "steps": [
                 {"name": step.label, "dn": step.name, "state": STATES[Presence(step.presence)]}
                 for step in steps
@@ -126,9 +131,12 @@ def _units(rows: Sequence[Row], instances: Sequence[Row]) -> Iterator[dict[str, 
 @service_argument
 @output.json_option
 def why(service: str) -> None:
-    """Explain why a service runs where it does, or why it does not run, with a reason for each node."""
+    """Explain why a service runs where it does, or why it does not run, with a reason for each node.
+
+    With the name of a node, or `cluster`, it explains the state of each service there.
+    """
     with connect() as amf:
-        texts = [amf.why(row.name) for row in find_targets(amf.entities(), service)]
+        texts = [amf.why(row.name) for row in find_subjects(amf.entities(), service)]
     text = "\n".join(texts)
     output.result({"name": service, "lines": text.split("\n")}, text)
 
@@ -137,13 +145,13 @@ def why(service: str) -> None:
 @optional_service
 @output.json_option
 def history(service: str | None) -> None:
-    """List the recent events of one service or of all, oldest first.
+    """List the recent events of one service or node, or all of them, oldest first.
 
     The events are the changes of role, the actions of steps with their duration and last output, operators'
     commands with their user, and the nodes that have left, joined or been fenced.
     """
     with connect() as amf:
-        names = [""] if service is None else [row.name for row in find_targets(amf.entities(), service)]
+        names = [""] if service is None else [row.name for row in find_subjects(amf.entities(), service)]
         events = read_history(amf, names)
     text = output.table(HISTORY_HEAD, history_table(events))
     output.result({"events": list(map(event_json, events))}, text or "There are no events yet.")
@@ -161,6 +169,18 @@ def _targets(rows: Sequence[Row], service: str | None) -> list[Row]:
     if service is None:
         return [row for row in rows if row.entity is Entity.CLUSTER]
     return find_targets(rows, service)
+
+
+def _unlock_group(request: Request, group: str) -> None:
+    """Undo a lock of a whole group, which `libais.amf_admin` can set. The status has no row for a group."""
+    try:
+        request.send(Operation.UNLOCK, group, is_complete=lambda rows: True)
+    except CommandError as error:
+        if error.status != output.FAILED:
+            raise
+        # Its instantiation may be locked. Any other cause of the refusal applies to this operation, too.
+        request.send(Operation.UNLOCK_INSTANTIATION, group, is_complete=lambda rows: True)
+        request.send(Operation.UNLOCK, group, is_complete=lambda rows: True)
 
 
 def _finish_running(amf: Handle, request: Request, services: Sequence[Row]) -> int:
@@ -182,8 +202,9 @@ def _finish_running(amf: Handle, request: Request, services: Sequence[Row]) -> i
 @click.command()
 @optional_service
 @click.option("--all", "everything", is_flag=True, help="Undo `stop --all`, as does the name `cluster`.")
+@idle_option
 @waiting_options
-def start(service: str | None, everything: bool, no_wait: bool, timeout: float) -> int:
+def start(service: str | None, everything: bool, idle: bool, no_wait: bool, timeout: float) -> int:
     """Start a service that was stopped, and wait until it runs.
 
     SERVICE/NODE allows the service on that node again. If the service cannot run, the command explains why
@@ -195,12 +216,11 @@ def start(service: str | None, everything: bool, no_wait: bool, timeout: float) 
         targets = _targets(rows, service)
         request = Request(amf, service or "all services", no_wait, timeout)
         for row in targets:
-            if row.admin == Admin.LOCKED_INSTANTIATION:
-                request.send(Operation.UNLOCK_INSTANTIATION, row.name)
-            request.send(Operation.UNLOCK, row.name)
-        if len(targets) > 1 and targets[0].entity is Entity.INSTANCE:
-            # aisexec-amf locks the group of several copies, and the status has no row for a group.
-            request.send(Operation.UNLOCK, targets[0].of, is_complete=lambda rows: True)
+            request.unlock(row, idle=idle)
+        if idle:
+            return request.finish(f"The processes of {service or 'all services'} may run, but get no work.")
+        if targets[0].entity is Entity.INSTANCE and service not in (targets[0].label, targets[0].name):
+            _unlock_group(request, targets[0].of)
         if service is None:
             request.wait(is_settled)
             return request.finish("Services may run. See `aisctl status`.")
@@ -212,7 +232,7 @@ def start(service: str | None, everything: bool, no_wait: bool, timeout: float) 
 @click.command()
 @optional_service
 @click.option("--all", "everything", is_flag=True, help="Stop all services of the cluster.")
-@click.option("--drain", is_flag=True, help="Let an AMF-aware application finish its current work first.")
+@drain_option
 @click.option(
     "--terminate", is_flag=True, help="With SERVICE/NODE or --all: also stop idle AMF-aware processes."
 )

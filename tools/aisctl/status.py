@@ -6,6 +6,7 @@ import json
 import sys
 import time
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
@@ -47,6 +48,7 @@ class Line(NamedTuple):
 
 
 @click.command()
+@click.argument("service", required=False)
 @click.option(
     "--watch", is_flag=True, help="Refresh every second. With --json, print a line for each change."
 )
@@ -62,12 +64,14 @@ class Line(NamedTuple):
     help=f"Seconds to wait with --wait (default: {COMMAND_TIMEOUT:g}).",
 )
 @output.json_option
-def status(watch: bool, wait: bool, timeout: float | None) -> int:
+def status(service: str | None, watch: bool, wait: bool, timeout: float | None) -> int:
     """Show the health of the cluster, its nodes and its services, as this node knows it.
 
     A service is healthy, degraded, failed, stopped (on purpose) or unknown (from this node). One that is not
     healthy comes first, with the reason and the next step. Never start a service by hand because its state is
     unknown: it may be running on a node that this one cannot reach.
+
+    With SERVICE, the other services are left out, also from the exit status.
 
     \b
     Exit status:
@@ -83,13 +87,14 @@ def status(watch: bool, wait: bool, timeout: float | None) -> int:
     if timeout is not None and not wait:
         raise click.UsageError("--timeout needs --wait.", click.get_current_context())
     if watch:
-        return _watch()
+        return _watch(service)
     seconds = COMMAND_TIMEOUT if timeout is None else timeout
     awaited: list[str] = []
     if wait:
         health, awaited = wait_until_settled(seconds)
     else:
         health = read_health()
+    health = _only(service, health)
     if not output.wants_json():
         print_lines(status_lines(health, time.time()))
     if awaited:
@@ -97,6 +102,16 @@ def status(watch: bool, wait: bool, timeout: float | None) -> int:
         raise output.CommandError(text, output.TEMPORARY, health.as_json())
     output.result(health.as_json())
     return health.exit_status
+
+
+def _only(name: str | None, health: ClusterHealth) -> ClusterHealth:
+    """Return the health without the services that have another name, or all of it for None."""
+    if name is None:
+        return health
+    services = tuple(service for service in health.services if service.name == name)
+    if not services:
+        raise output.CommandError(f"there is no service {name!r}; `aisctl service list` shows all of them")
+    return replace(health, services=services)
 
 
 def status_lines(health: ClusterHealth, now: float) -> list[Line]:
@@ -193,11 +208,11 @@ def _coloured(lines: Sequence[Line]) -> Text:
     return text
 
 
-def _watch() -> int:
+def _watch(service: str | None) -> int:
     """Show the status until the operator interrupts. A daemon that goes away is a state to show."""
     if output.wants_json() or not sys.stdout.isatty():
         previous = None
-        for health in _readings():
+        for health in _readings(service):
             document = {"error": health} if isinstance(health, str) else health.as_json()
             if document != previous and output.wants_json():
                 print(json.dumps(document), flush=True)
@@ -208,7 +223,7 @@ def _watch() -> int:
     from rich.live import Live
 
     with Live(screen=True, auto_refresh=False) as live:
-        for health in _readings():
+        for health in _readings(service):
             live.update(_coloured(_screen(health)[: live.console.height]), refresh=True)
     return output.OK
 
@@ -220,11 +235,11 @@ def _screen(health: ClusterHealth | str) -> list[Line]:
     return [clock, *status_lines(health, time.time())]
 
 
-def _readings() -> Iterator[ClusterHealth | str]:
+def _readings(service: str | None) -> Iterator[ClusterHealth | str]:
     """Yield the health every REFRESH seconds, or why it cannot be read."""
     while True:
         try:
-            health: ClusterHealth | str = read_health()
+            health: ClusterHealth | str = _only(service, read_health())
         except HealthUnavailable as error:
             health = f"The state is unknown: {error}"
         yield health

@@ -129,6 +129,16 @@ def test_status_puts_problems_first_and_marks_advice_that_loses_data(monkeypatch
     assert [one["name"] for one in json.loads(capsys.readouterr().out)["services"]] == ["web", "db"]
 
 
+def test_status_of_one_service_leaves_out_the_others(monkeypatch, capsys):
+    services = ServiceHealth("web", Health.HEALTHY), ServiceHealth("db", Health.FAILED)
+    monkeypatch.setattr(status, "read_health", lambda: ClusterHealth("a", "alpha", True, NODES[:1], services))
+    assert main(["status", "web"]) == 0
+    assert "db" not in capsys.readouterr().out
+    assert main(["status", "db"]) == 2
+    assert main(["status", "dbb"]) == main(["status", "dbb", "--watch"]) == 1
+    assert "there is no service 'dbb'" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize("is_terminal", [False, True])
 def test_names_and_notes_stay_text(monkeypatch, capsys, is_terminal):
     show(

@@ -39,6 +39,7 @@ _NODE_COMMANDS: Final[Mapping[Operation, str]] = {
     Operation.UNLOCK: "node unstandby {}",
     Operation.LOCK: "node standby {}",
     Operation.SHUTDOWN: "node standby --drain {}",
+    Operation.LOCK_INSTANTIATION: "node standby --terminate {}",
     Operation.REPAIRED: "node clear {}",
 }
 
