@@ -16,6 +16,8 @@ import pytest
 from tests.conftest import need
 from tests.harness.answers import Answer, active_nodes
 from tests.harness.fence import Fence
+from tests.harness.forking import AISCTL
+from tests.harness.shared.cluster.aisctl import aisctl
 from tests.harness.shared.cluster.web_cluster import SERVICE, TAKEOVER, TIMEOUT, WebCluster, guard_of
 from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
@@ -175,30 +177,26 @@ def test_service_returns_after_a_full_cluster_restart(env: WebCluster) -> None:
 
 @pytest.mark.tier("ci")
 @pytest.mark.alone
-def test_admin_commands_move_restart_and_lock_a_service(env: WebCluster) -> None:
-    def amf(*words: str) -> tuple[int, str]:
-        program = env.nodes[3].popen([sys.executable, "-m", "aisexec_tools.amf.command", *words])
-        output, _ = program.communicate(timeout=TIMEOUT)
-        return program.returncode, output
-
-    wait_until(lambda: amf("status")[0] == 0, TIMEOUT, "the status is healthy")
-    assert amf("move", "web") == (0, "")
+def test_admin_commands_move_restart_and_stop_a_service(env: WebCluster) -> None:
+    node = env.nodes[3]
+    wait_until(lambda: node.popen([AISCTL, "status"]).wait(TIMEOUT) == 0, TIMEOUT, "the status is healthy")
+    assert aisctl(node, "service move web") == "web runs on node2.\n"
     assert env.wait_for().node == "node2"
     assert env.outage() < bound(1.0)  # the manual says "a fraction of a second"
-    assert amf("move", "web", "node3") == (0, "")
+    assert aisctl(node, "service move web node3") == "web runs on node3.\n"
     assert env.wait_for().node == "node3"
     env.assert_answered("node1", "node2", "node3")
     first = env.wait_for()
-    assert amf("restart", "web") == (0, "")
+    aisctl(node, "service restart web")
     assert env.wait_for().pid != first.pid
-    assert amf("maintenance", "on") == (0, "")
+    aisctl(node, "maintenance on")
     os.kill(env.wait_for().pid, signal.SIGKILL)
-    assert "The cluster is in maintenance" in amf("why", "web")[1]
-    assert amf("maintenance", "off") == (0, "")
+    assert "The cluster is in maintenance" in aisctl(node, "service why web")
+    aisctl(node, "maintenance off")
     assert env.wait_for().node == "node3"
-    assert amf("lock", "web") == (0, "")
-    assert "locked" in amf("status")[1]
-    assert amf("unlock", "web") == (0, "")
+    aisctl(node, "service stop web")
+    assert "web: stopped" in aisctl(node, "status")
+    aisctl(node, "service start web")
     env.wait_for()
-    assert amf("move", "wbe")[0] == 1
-    assert "moved" in amf("history", "web")[1]
+    aisctl(node, "service move wbe", status=1)
+    assert "moved" in aisctl(node, "service history web")

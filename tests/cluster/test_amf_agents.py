@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +12,7 @@ import pytest
 
 from tests.conftest import need
 from tests.harness.disk import made_disk
+from tests.harness.forking import AISCTL
 from tests.harness.service_cluster import ServiceCluster
 from tests.harness.wait import wait_until
 
@@ -80,10 +80,10 @@ def test_agents_are_monitored_restarted_and_moved(env: AgentCluster) -> None:
     env.cluster[1].log.wait_for(
         "Dummy failed: it does not run: No process state file found; restarting it", TIMEOUT
     )
-    env.cluster.nodes[3].run([sys.executable, "-m", "aisexec_tools.amf.command", "move", "db", "node2"])
+    env.cluster.nodes[3].run([AISCTL, "service", "move", "db", "node2"])
     env.wait_for(2)
     os.kill(env.cluster.nodes[2].pid, signal.SIGKILL)
     env.cluster.nodes[2].wait()
     env.cluster[1].log.wait_for("Not starting db: node2 may still have its disk mounted", TIMEOUT)
-    env.cluster.nodes[3].run([sys.executable, "-m", "aisexec_tools.amf.command", "gone", "node2"])
+    env.cluster.nodes[3].run([AISCTL, "node", "confirm-off", "node2", "--yes"])
     env.wait_for(1)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import signal
 import subprocess
-import sys
 import textwrap
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,6 +17,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.component_process import ComponentProcess
 from tests.harness.config_file import Settings
 from tests.harness.node import ROOT, TIMEOUT
+from tests.harness.shared.cluster.aisctl import ask
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
@@ -250,9 +250,9 @@ class TestTheManual:
         outputs = []
 
         def roles() -> list[tuple[str, str]]:
-            asked = amf.cluster[1].popen([sys.executable, "-m", "aisexec_tools.amf.command", "status"])
-            outputs.append(asked.communicate()[0])
-            return re.findall(r"(node\d) +(active|standby)", outputs[-1])
+            outputs.append(ask(amf.cluster[1], "status", None))
+            services = outputs[-1].get("services", ())
+            return [(node, role) for one in services for role in ("active", "standby") for node in one[role]]
 
         expected = [("node1", "active"), ("node2", "standby")]
-        assert wait_until(lambda: roles() == expected, TIMEOUT, lambda: outputs[-1])
+        assert wait_until(lambda: roles() == expected, TIMEOUT, lambda: str(outputs[-1]))

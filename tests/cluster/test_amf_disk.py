@@ -94,7 +94,7 @@ def env(tmp_path: Path) -> Iterator[DiskCluster]:
 def test_mount_follows_the_service(env: DiskCluster) -> None:
     """After a move, a partition and a killed daemon, the next node finds all earlier writes."""
     nodes = env.cluster.nodes
-    nodes[3].run([sys.executable, "-m", "aisexec_tools.amf.command", "move", "db", "node2"])
+    env.aisctl(3, "service", "move", "db", "node2")
     env.wait_for("node1", "node2")
     assert env.gone.read_text().split() == ["node1"]
     env.cluster.network.unplug(2)

@@ -13,6 +13,7 @@ import pytest
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
+from tests.harness.forking import AISCTL
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
@@ -53,8 +54,8 @@ class Services:
         logs = (f"--- {node}\n{node.log.text(0)[-3000:]}" for node in self.cluster.nodes.values())
         return "\n".join([f"{service} started on {self.starts(service)}", *logs])
 
-    def amf(self, *arguments: str) -> str:
-        return self.cluster[2].run([sys.executable, "-m", "aisexec_tools.amf.command", *arguments], TIMEOUT)
+    def service(self, *arguments: str) -> str:
+        return self.cluster[2].run([AISCTL, "service", *arguments], TIMEOUT)
 
     def rename(self, old: str, new: str) -> None:
         for node in self.cluster.nodes.values():
@@ -89,10 +90,10 @@ def test_followers_separation_failback_and_disabled_services(tmp_path: Path) -> 
         env.wait_for("app", "node2")
         env.wait_for("db", "node1", "node2")
         env.wait_for("dns2", "node2")
-        env.amf("lock", "dns1/node1")
+        env.service("stop", "dns1/node1")
         env.wait_for("dns1", "node1", "node2")
         env.wait_for("dns2", "node2", "node1")
-        env.amf("unlock", "dns1/node1")
+        env.service("start", "dns1/node1")
         env.wait_for("dns1", "node1", "node2", "node1")
         env.wait_for("dns2", "node2", "node1", "node2")
         env.cluster[2].log.wait_for(r"dns1 on node1: active \(was node2: failback\)", TIMEOUT)
@@ -106,13 +107,13 @@ def test_renaming_the_active_node_restarts_nothing(tmp_path: Path) -> None:
         nodes[2].log.wait_for("web on node2: standby", TIMEOUT)
         env.rename("node1", "first")
         nodes[2].run([sys.executable, "-m", "aisexec_tools.corosync.cfgtool", "-R"], TIMEOUT)
-        wait_until(lambda: "first (first choice): active" in env.amf("why", "web"), TIMEOUT, "the new name")
+        wait_until(lambda: "first (first choice): active" in env.service("why", "web"), TIMEOUT, "a new name")
         env.rename("first", "other")
         for node in nodes.values():
             node.signal(signal.SIGRTMIN)
             node.wait()
             node.start()
             env.cluster.wait_formed()
-        wait_until(lambda: "other (first choice): active" in env.amf("why", "web"), TIMEOUT, "the new name")
-        env.amf("move", "web", "node2")
+        wait_until(lambda: "other (first choice): active" in env.service("why", "web"), TIMEOUT, "a new name")
+        env.service("move", "web", "node2")
         env.wait_for("web", "node1", "node2")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,6 +13,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.power import lose_power
 from tests.harness.service_cluster import ServiceCluster
+from tests.harness.shared.cluster.aisctl import aisctl
 from tests.harness.wait import wait_until
 
 TIMEOUT = 40.0
@@ -62,11 +62,10 @@ def env(tmp_path: Path) -> Iterator[ReplicaCluster]:
 def test_promoted_role_moves_and_fails_over(env: ReplicaCluster) -> None:
     env.wait_for(1, 2, 3)
     nodes = env.cluster.nodes
-    amf = [sys.executable, "-m", "aisexec_tools.amf.command"]
-    nodes[3].run([*amf, "move", "db", "node2"])
+    aisctl(nodes[3], "service move db node2")
     env.wait_for(2, 1, 3)
     # The old primary counts as a current replica again only after two writes to the nodes' disks.
-    wait_until(lambda: "node1" in nodes[1].run([*amf, "what-if", "node2"]), TIMEOUT, env.logs)
+    wait_until(lambda: "node1" in aisctl(nodes[1], "node what-if node2"), TIMEOUT, env.logs)
     nodes[2].kill()
     env.wait_for(1, 3)
     notified = "OCF_RESKEY_CRM_meta_notify_type=post"
@@ -89,19 +88,17 @@ def test_stale_replica_is_promoted_only_with_the_flag(tmp_path: Path) -> None:
         for node in (first, second):
             (node.directory / "amf.conf").write_text(STATEFUL_SERVICE)
 
-        def amf(*words: str) -> str:
-            command = [sys.executable, "-m", "aisexec_tools.amf.command", *words]
-            return str(second.popen(command).communicate(timeout=TIMEOUT)[0])
+        def why() -> str:
+            return aisctl(second, "service why db", None)
 
         cluster.start()
         wait_until(lambda: "db on node1: active" in second.log.text(0), TIMEOUT, second.log.text)
         lose_power(cluster, first)
-        wait_until(lambda: "aisctl node confirm-off node1" in amf("why", "db"), TIMEOUT, second.log.text)
-        amf("gone", "node1")
-        why = amf("why", "db")
-        assert "node1 may have newer data" in why
-        assert "aisctl service promote db node2 --accept-data-loss" in why
-        amf("promote", "db", "node2")
+        wait_until(lambda: "aisctl node confirm-off node1" in why(), TIMEOUT, second.log.text)
+        aisctl(second, "node confirm-off node1 --yes")
+        assert "node1 may have newer data" in why()
+        assert "aisctl service promote db node2 --accept-data-loss" in why()
+        aisctl(second, "service promote db node2 --yes", status=64)
         assert "db on node2: active" not in second.log.text(0)
-        amf("promote", "db", "node2", "--accept-data-loss")
+        aisctl(second, "service promote db node2 --accept-data-loss --yes")
         wait_until(lambda: "db on node2: active" in second.log.text(0), TIMEOUT, second.log.text)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,6 +13,7 @@ from tests.conftest import need, variant
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
+from tests.harness.forking import AISCTL
 from tests.harness.ocf import installed_agent
 from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
@@ -90,7 +90,7 @@ def test_node_that_returns_with_a_failed_stop_blocks_no_other_failover(tmp_path:
             cluster.network.plug_in(1)
         else:
             cluster[1].start()
-        why = [sys.executable, "-m", "aisexec_tools.amf.command", "why", "node1"]
+        why = [AISCTL, "service", "why", "node1"]
         wait_until(lambda: "gets no services" in cluster[2].run(why), TIMEOUT, lambda: cluster[1].log.text(0))
         lose_power(cluster, cluster[3])
         cluster[2].log.wait_for("web on node2: active", TIMEOUT)
@@ -123,7 +123,7 @@ def test_isolated_node_that_cannot_stop_starves_its_watchdog(
         (tmp_path / "node1.stuck").touch()
         cluster[1].log.wait_for("Self-fencing: the lease has expired", TIMEOUT)
         fed = device.read_bytes()
-        why = cluster[2].run([sys.executable, "-m", "aisexec_tools.amf.command", "why", "db"])
+        why = cluster[2].run([AISCTL, "service", "why", "db"])
         assert "Waiting for the watchdog to reset node1" in why
         cluster[2].log.wait_for("db on node2: active", TIMEOUT)
         assert device.read_bytes() == fed

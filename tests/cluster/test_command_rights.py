@@ -52,7 +52,7 @@ def test_missing_right_is_named_and_a_forced_release_is_logged(tmp_path: Path) -
 
         holder = node.popen([sys.executable, "-c", HOLDER], stdin=subprocess.PIPE, stderr=subprocess.DEVNULL)
         release = f"aisctl lock release job node1 {int(holder.stdout.readline())} --yes"
-        for words in ("aisctl service stop web", "aisexec-amf lock web", release):
+        for words in ("aisctl service stop web", release):
             status, printed = run(LOOK, words)
             assert (status, "needs the right 'order'" in printed) == (77, True), printed
         assert run(ORDER, release) == (0, "The lock 'job' is released.\n")

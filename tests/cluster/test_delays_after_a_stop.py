@@ -78,7 +78,7 @@ def restore(node, backup, writer, reader):
         if verb == "restore":
             shutil.rmtree(node.state_dir / JOURNAL_FOLDER)
         python = str(python_of(checkout)) if checkout else sys.executable
-        command = [python, "-m", "aisexec_tools.compat.state", verb, str(backup)]
+        command = [python, "-m", "aisexec_tools.aisctl", "state", verb, str(backup), "--yes"]
         subprocess.run(node.host.enter(command), cwd=checkout or ROOT, env=environment, check=True)
 
 

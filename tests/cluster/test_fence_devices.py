@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from subprocess import PIPE
@@ -10,6 +9,7 @@ from subprocess import PIPE
 import pytest
 
 from tests.conftest import need
+from tests.harness.forking import AISCTL
 from tests.harness.node import Node
 from tests.harness.shared.cluster.aisctl import aisctl
 from tests.harness.shared.cluster.fence_devices import AGENT, pair_with_one_device
@@ -38,11 +38,9 @@ def section(directory: Path) -> str:
     return text + "}\n"
 
 
-def amf(node: Node, *words: str, config: Path | None = None) -> tuple[int, str]:
+def run(node: Node, *words: str, config: Path | None = None) -> tuple[int, str]:
     variables = [] if config is None else ["env", f"COROSYNC_MAIN_CONFIG_FILE={config}"]
-    process = node.popen(
-        [*variables, sys.executable, "-m", "aisexec_tools.amf.command", *words], stdout=PIPE, stderr=PIPE
-    )
+    process = node.popen([*variables, AISCTL, *words], stdout=PIPE, stderr=PIPE)
     output = process.communicate(timeout=TIMEOUT)
     return process.returncode, "".join(part if isinstance(part, str) else part.decode() for part in output)
 
@@ -59,7 +57,7 @@ def test_levels_unfencing_and_commands(tmp_path: Path) -> None:
         second = env.cluster[int(standby[-1])]
         wait_until(lambda: "Unfenced this node" in second.log.text(0), TIMEOUT, "the standby is unfenced")
 
-        status, table = amf(second, "fence-test", active, config=second.directory / "corosync.conf")
+        status, table = run(second, "node", "fence-test", active, config=second.configuration)
         rows = [line.split() for line in table.splitlines() if line.startswith(active)]
         assert [row[4] for row in rows] == ["ready", "failed", "on", "on", "on"], table
         assert status == 1
@@ -72,11 +70,11 @@ def test_levels_unfencing_and_commands(tmp_path: Path) -> None:
         assert [line.split()[0] for line in lines if line.endswith(f"{active} off")] == list(DEVICES)
         assert not (tmp_path / f"disk.{active}").exists()
 
-        assert amf(second, "fence", active) == (0, "")
+        assert run(second, "node", "fence", active, "--yes") == (0, f"{active} is fenced.\n")
         assert calls.read_text().count(f"pdu_b {active} off") == 2
         levels = "powered off with pdu_a"
-        assert f"fenced by {standby} (node lost): {levels}" in amf(second, "history")[1]
-        assert "cannot fence itself" in amf(second, "fence", standby)[1]
+        assert f"fenced by {standby} (node lost): {levels}" in aisctl(second, "service history")
+        assert "cannot fence itself" in run(second, "node", "fence", standby, "--yes")[1]
         assert "login with *** failed" in second.log.text(0)
         assert "hunter2" not in second.log.text(0)
     finally:
@@ -102,7 +100,7 @@ def test_broken_device_degrades_the_service_and_sends_an_alert(tmp_path: Path) -
         wait(lambda: "Alerts are active" in cluster[1].log.text(0))
 
         (tmp_path / "broken").touch()
-        assert amf(cluster[1], "fence-test", config=cluster[1].configuration)[0] == 1
+        assert run(cluster[1], "node", "fence-test", config=cluster[1].configuration)[0] == 1
         wait(lambda: has_alert("service_degraded") and has_alert("fencing_broken"))
         for node in cluster.nodes.values():
             status = aisctl(node, "status", 1)

@@ -37,11 +37,11 @@ def test_process_namespaces_signals_and_exit_status(new_cluster: NewCluster, how
         tracking.wait(0)
     tracking.kill()
     assert tracking.wait(TIMEOUT) == -signal.SIGKILL
-    command = [sys.executable, "-m", "aisexec_tools.amf.command", "--wrong"]
+    command = [sys.executable, "-m", "aisexec_tools.aisctl", "--wrong"]
     refused = node.popen(command, stderr=subprocess.PIPE)
     output, errors = refused.communicate(timeout=TIMEOUT)
     assert (refused.returncode, output) == (os.EX_USAGE, "")
-    assert "usage" in errors.lower()
+    assert "no such option" in errors.lower()
 
     node.pause()
     assert node.running

@@ -1,4 +1,4 @@
-"""A full disk blocks durable changes only, and aisexec-state reports the reason."""
+"""A full disk blocks durable changes only, and `aisctl state` reports the reason."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The lock service on real nodes, through the Python client and aisexec-lck."""
+"""The lock service on real nodes, through the Python client and `aisctl lock`."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ from libais.lck import _leaders
 from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import TOTEM, Settings
+from tests.harness.forking import AISCTL
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, Node
-from tests.harness.shared.cluster.lck import COMMAND, LEASE, PROVIDER, connect, run, wait_for, waits
+from tests.harness.shared.cluster.lck import LEASE, PROVIDER, connect, run, wait_for, waits
 from tests.harness.stalls import lower_bound
 from tests.harness.wait import POLL
 from tests.unit.guard.client import processes_with
@@ -273,7 +274,7 @@ def test_two_node_survivor_keeps_its_locks(new_cluster: NewCluster) -> None:
         assert not lock.lost
         lock.release()
         Waiter(cluster[1], one, "database").wait()
-        cluster[1].run([COMMAND.with_name("aisexec-amf"), "gone", "2"])
+        cluster[1].run([AISCTL, "node", "confirm-off", "2", "--yes"])
         assert Waiter(cluster[1], one, "report").wait().number > lock.number
 
 
@@ -360,7 +361,9 @@ def test_exit_status_and_signals_pass_through(ring: Cluster) -> None:
     assert job.stdout.readline() == "started\n"
     job.terminate()
     assert job.wait(TIMEOUT) == 128 + 15
-    assert run(ring[1], "release", "s", "1", str(os.getpid())).wait(TIMEOUT) == 1
+    release = run(ring[1], "release", "s", "1", str(os.getpid()), "--yes")
+    assert "does not hold the lock" in release.communicate(timeout=TIMEOUT)[1]
+    assert release.returncode == 0
 
 
 def test_killed_wrapper_releases_the_lock_only_after_its_command_stops(ring: Cluster) -> None:
@@ -464,5 +467,5 @@ int main(void)
         wait_for(lambda: [taken.left_behind for taken in two.taken()] == [True])
         with pytest.raises(lck.LockedError):
             two.exclusive("half", timeout=0)
-        assert run(ring[3], "purge", "half").wait(TIMEOUT) == 0
+        assert run(ring[3], "purge", "half", "--yes").wait(TIMEOUT) == 0
         two.exclusive("half", timeout=TIMEOUT)

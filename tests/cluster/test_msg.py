@@ -1,4 +1,4 @@
-"""The message service on a real ring, through the Python library and aisexec-msg."""
+"""The message service on a real ring, through the Python library and `aisctl queue`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 
@@ -17,12 +16,12 @@ from libais import errors, msg
 from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
+from tests.harness.forking import AISCTL
 from tests.harness.inside import bound_to, inside
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.programs import compiled
 from tests.harness.wait import wait_until
 
-COMMAND = Path(sys.executable).with_name("aisexec-msg")
 FAST = Settings(totem={"token": 1000, "token_coefficient": 0})
 KILLED = """\
 import os, signal, sys
@@ -61,7 +60,7 @@ def handles(ring: Cluster) -> Iterator[list[msg.Handle]]:
 
 
 def run(node: Node, *arguments: str) -> subprocess.CompletedProcess[str]:
-    command = ["ip", "netns", "exec", node.host.name, str(COMMAND), *arguments]
+    command = ["ip", "netns", "exec", node.host.name, AISCTL, "queue", *arguments]
     return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
 
 
@@ -314,10 +313,11 @@ def test_command_lists_shows_purges_and_unlinks(ring: Cluster, handles: list[msg
         assert "17 apples" in shown
         assert "shop" in shown
         assert "\x1b" not in shown
-    assert run(ring[3], "purge", "orders").stdout == "2 messages dropped\n"
-    assert run(ring[3], "unlink", "orders").returncode == 0
+    assert run(ring[3], "purge", "orders", "--yes").stdout == "Messages deleted: 2.\n"
+    assert run(ring[3], "remove", "orders", "--yes").returncode == 0
     gone = run(ring[3], "show", "orders")
-    assert (gone.returncode, gone.stderr) == (1, "aisexec-msg: there is no queue 'orders'\n")
+    assert gone.returncode == 1
+    assert gone.stderr == "aisctl: there is no queue 'orders'; `aisctl queue list` shows all of them\n"
 
 
 @pytest.mark.tier("ci")

@@ -61,7 +61,7 @@ def test_udpu_members_take_a_lock_only_after_confirm_off(new_cluster: NewCluster
     first, lost, marks = cluster[1], cluster[3], [tmp_path / "old", tmp_path / "new"]
 
     def run_locked(node: Node, mark: Path) -> None:
-        node.popen([BIN / "aisexec-lck", "run", "job", "--", "sh", "-c", f"touch {mark}; exec sleep 100"])
+        node.popen([BIN / "aisctl", "lock", "run", "job", "--", "sh", "-c", f"touch {mark}; exec sleep 100"])
 
     run_locked(lost, marks[0])
     wait_until(marks[0].exists, TIMEOUT, "the first holder runs")
@@ -74,7 +74,7 @@ def test_udpu_members_take_a_lock_only_after_confirm_off(new_cluster: NewCluster
 
     wait_until(lambda: lost.host.address in waiting_for(), TIMEOUT, waiting_for)
     # This wait outlasts the lease of 3.2 s, after which a cluster with a nodelist would take over.
-    assert run(cluster[2], "aisexec-lck", "run", "--timeout", "5", "job", "--", "true").returncode == 75
+    assert run(cluster[2], "aisctl", "lock", "run", "--timeout", "5", "job", "--", "true").returncode == 75
     assert not marks[1].exists()
     confirmed = run(first, "aisctl", "node", "confirm-off", "--yes", lost.host.address)
     assert confirmed.returncode == 0, confirmed

@@ -16,6 +16,7 @@ from tests.harness import browser
 from tests.harness.browser import Browser
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
+from tests.harness.forking import AISCTL
 from tests.harness.node import Node
 from tests.harness.wait import wait_until
 
@@ -211,7 +212,7 @@ def test_page_shows_cluster_changes_promptly(cluster: Cluster, tmp_path: Path) -
         assert page.run("document.activeElement.tagName") == "SUMMARY", "the keyboard's focus stays"
         page.wait_for("link down: 1 to node3", SOON)
 
-        node.run([sys.executable, "-m", "aisexec_tools.amf.command", "move", "web", "node3"])
+        node.run([AISCTL, "service", "move", "web", "node3"])
         wait_entry(page, "services", "web", "healthy", "active on node3", SOON)
 
         cluster[3].kill()

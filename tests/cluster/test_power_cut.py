@@ -68,7 +68,7 @@ def test_durable_state_waits_for_the_node_that_ran_alone(new_cluster: NewCluster
         "Bring node1 back into the cluster, or make sure that node1 is powered off and run: aisctl node"
         " confirm-off node1 (if node1 is in fact running, services run twice and data can be lost)"
     )
-    assert state(partner) == (1, f"{text}.\n{advice}\n")
+    assert state(partner) == (1, f"{text}.\nNext step (can lose data): {advice}\n")
     alone.start()
     assert check({"total": writer.acknowledged}, partner)
     assert state(partner) == (0, "Durable state is available.\n")
@@ -79,5 +79,5 @@ def test_durable_state_waits_for_the_node_that_ran_alone(new_cluster: NewCluster
     alone.start()
     wait_until(lambda: "is waiting" in state(alone)[1], TIMEOUT, "durable state is waiting")
     assert "may be stale: this node is waiting for node 2" in run(alone, "backup", tmp_path / "backup")
-    assert state(alone, "go-on") == (0, "Durable state resumed without node 2.\n")
+    assert state(alone, "go-on", "--yes") == (0, "Durable state resumed without node 2.\n")
     assert check({"total": writer.acknowledged}, alone)

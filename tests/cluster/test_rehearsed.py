@@ -1,4 +1,4 @@
-"""Checks that aisexec-rehearse predicts the outage times of real nodes within 20 %."""
+"""Checks that `aisctl rehearse` predicts the outage times of real nodes within 20 %."""
 
 from __future__ import annotations
 

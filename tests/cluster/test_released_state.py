@@ -1,4 +1,4 @@
-"""Today's daemon and aisexec-state open the journals and backups that earlier releases have written."""
+"""Today's daemon and `aisctl state` open the journals and backups that earlier releases have written."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from libais import ckpt, kv, msg
 from tests.harness.full_store import served
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, wait_until
-from tests.harness.shared.cluster.state_command import run
+from tests.harness.shared.cluster.state_command import run, state
 from tests.released.stored import BACKUP, RELEASES, archive_of
 from tests.released.stored_client import LARGE, LEASE, SHORT_DELAY, TTL
 
@@ -54,7 +54,7 @@ def check_state(node, version):
 def install_state(node, directory, version, source):
     subprocess.run(["tar", "-xf", archive_of(version), "-C", directory, source], check=True)
     if source == BACKUP:
-        run(node, "restore", directory / BACKUP)
+        run(node, "restore", "--yes", directory / BACKUP)
     else:
         shutil.move(directory / JOURNAL_FOLDER, node.state_dir)
 
@@ -102,7 +102,7 @@ def test_journal_from_the_middle_of_a_copy_keeps_its_files_which_can_be_restored
     journal.mkdir()
     (journal / "1").write_bytes(content)
     cluster.start()
-    wait_until(lambda: "resumed" in run(node, "go-on"), TIMEOUT, "go-on")
+    wait_until(lambda: "resumed" in state(node, "go-on", "--yes")[1], TIMEOUT, "go-on")
     wait_until(lambda: not (journal / "1").exists(), TIMEOUT, "the deletion of the old segment")
     assert node.stop() == 0
     assert "No member has a complete state" in node.log.text()
@@ -110,6 +110,6 @@ def test_journal_from_the_middle_of_a_copy_keeps_its_files_which_can_be_restored
     assert (journal / "incomplete-1" / "1").read_bytes() == content
     assert not (journal / "spare").exists()  # the next segment would overwrite it
 
-    run(node, "restore", shutil.move(journal, tmp_path / "aside") / "incomplete-1")
+    run(node, "restore", "--yes", shutil.move(journal, tmp_path / "aside") / "incomplete-1")
     cluster.start()
     check_state(node, "1.6.0")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import signal
-import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -12,7 +11,9 @@ import pytest
 
 from aisexec.config.types.lease_length import STOPPING, lease_length
 from tests.conftest import need, variant
+from tests.harness.forking import AISCTL
 from tests.harness.node import RESTART_TOKEN, Node
+from tests.harness.shared.cluster.aisctl import aisctl
 from tests.harness.shared.cluster.web_cluster import TIMEOUT, WebCluster
 from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
@@ -38,13 +39,9 @@ def env(tmp_path: Path) -> Iterator[WebCluster]:
 
 
 def is_healthy(node: Node) -> bool:
-    program = node.popen([sys.executable, "-m", "aisexec_tools.amf.command", "status"])
+    program = node.popen([AISCTL, "status"])
     program.communicate(timeout=TIMEOUT)
     return program.returncode == 0
-
-
-def amf(node: Node, *words: str) -> None:
-    assert node.run([sys.executable, "-m", "aisexec_tools.amf.command", *words]) == ""
 
 
 def restart(node: Node, number: int) -> None:
@@ -80,7 +77,7 @@ def test_service_keeps_running_through_a_rolling_restart_in_maintenance(env: Web
         for node in env.nodes.values():
             restart(node, signal.SIGTERM)
             env.cluster.wait_formed()
-        amf(env.nodes[2], "maintenance", "off")
+        aisctl(env.nodes[2], "maintenance off")
 
-    amf(env.nodes[1], "maintenance", "on")
+    aisctl(env.nodes[1], "maintenance on")
     assert_keeps_running(env, upgrade)

@@ -47,7 +47,7 @@ def restore_after_a_mistake(cluster, restored, file):
     cluster.start()
     for key in SAVED:
         call(cluster[1], wire.Put(key, b"1"))
-    wait_until(lambda: "2 keys" in run(cluster[1], "backup", file), TIMEOUT, "the backup has the keys")
+    wait_until(lambda: "2 keys" in run(cluster[1], "backup", "--yes", file), TIMEOUT, "a backup of the keys")
     call(cluster[1], wire.Delete(b"\0", wire.TO_THE_END))
     for node in cluster.nodes.values():
         wait_until(lambda node=node: len(run(node, "show", "kv").splitlines()) < 2, TIMEOUT, "the deletion")
@@ -55,7 +55,7 @@ def restore_after_a_mistake(cluster, restored, file):
         node.stop()
     for nodeid in restored:
         shutil.rmtree(cluster[nodeid].state_dir / JOURNAL_FOLDER)
-        run(cluster[nodeid], "restore", file)
+        run(cluster[nodeid], "restore", "--yes", file)
 
 
 def start_together(cluster):
@@ -124,6 +124,6 @@ def test_previous_release_decides_and_reads_a_restored_journal(new_cluster, tmp_
         node.signal(signal.SIGTERM)
         node.wait()
         shutil.rmtree(node.state_dir / JOURNAL_FOLDER)
-        run(node, "restore", tmp_path / "backup")
+        run(node, "restore", "--yes", tmp_path / "backup")
     cluster.start()
     assert [keys_on(node) for node in cluster.nodes.values()] == [SAVED, SAVED]

@@ -1,4 +1,4 @@
-"""aisexec-state on real nodes: inspection, a backup while clients write, and a restore to empty nodes."""
+"""`aisctl state` on real nodes: inspection, a backup while clients write, and a restore to empty nodes."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ def test_backup_is_restored_to_empty_nodes(new_cluster: NewCluster, tmp_path: Pa
     assert run(nodes[2], "show", NAME, "rent") == "700"
     run(nodes[2], "backup", file)
     assert "rent" in run(nodes[0], "show", NAME, "--file", file)
-    assert "Stop it" in run(nodes[0], "restore", file, status=1)
+    assert "Stop it" in run(nodes[0], "restore", "--yes", file, status=1)
     for node in nodes:
         node.stop()
     writer.join(TIMEOUT)
-    assert "move this folder away" in run(nodes[0], "restore", file, status=1)
+    assert "move this folder away" in run(nodes[0], "restore", "--yes", file, status=1)
     for node in nodes:
         shutil.rmtree(node.state_dir / JOURNAL_FOLDER)
-        run(node, "restore", file)
+        run(node, "restore", "--yes", file)
         node.start()
     for node in nodes:
         found = check({"rent": 700}, node)

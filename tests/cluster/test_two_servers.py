@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import signal
-import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,6 +16,7 @@ import pytest
 
 from tests.conftest import need
 from tests.harness.fence import Fence
+from tests.harness.forking import AISCTL
 from tests.harness.node import Node
 from tests.harness.shared.cluster.web_cluster import TAKEOVER, TIMEOUT, WebCluster
 from tests.harness.stalls import bound
@@ -48,7 +48,7 @@ def pair(tmp_path: Path, extra: str) -> Iterator[WebCluster]:
 def run_locked(node: Node, name: str, file: Path) -> None:
     """Start a command that writes to a file for as long as it holds the lock."""
     script = f"while :; do date +%s.%N >{file}; sleep 0.05; done"
-    node.popen([Path(sys.executable).with_name("aisexec-lck"), "run", name, "--", "sh", "-c", script])
+    node.popen([AISCTL, "lock", "run", name, "--", "sh", "-c", script])
     wait_until(file.exists, TIMEOUT, "the command runs")
 
 
@@ -65,10 +65,6 @@ def assert_keeps_running(env: WebCluster, job: Path) -> None:
     env.assert_answered("node1")
     last = written(job)
     wait_until(lambda: written(job) > last, TIMEOUT, env.logs)
-
-
-def amf(node: Node, *words: str) -> None:
-    assert node.run([sys.executable, "-m", "aisexec_tools.amf.command", *words]) == ""
 
 
 @pytest.mark.tier("ci")
@@ -96,7 +92,7 @@ def test_failover_without_fencing_waits_for_the_operator(pair: WebCluster) -> No
     time_is_over = time.monotonic() + PAST_THE_LEASE
     wait_until(lambda: time.monotonic() > time_is_over, PAST_THE_LEASE + 5, "a lease")
     assert not pair.answers_now()
-    amf(pair.cluster[2], "gone", "node1")
+    pair.cluster[2].run([AISCTL, "node", "confirm-off", "node1", "--yes"])
     assert pair.wait_for().node == "node2"
 
 
@@ -118,23 +114,23 @@ class TestFencing:
 
     @pytest.mark.tier("all")
     def test_survivor_serves_as_before_after_a_restart(self, pair: WebCluster, fence: Fence) -> None:
-        survivor, aisctl = pair.cluster[2], Path(sys.executable).with_name("aisctl")
+        survivor = pair.cluster[2]
 
         def status() -> str:
-            return str(survivor.popen([aisctl, "status"]).communicate(timeout=TIMEOUT)[0])
+            return str(survivor.popen([AISCTL, "status"]).communicate(timeout=TIMEOUT)[0])
 
         def restart(number: int) -> None:
             survivor.signal(number)
             survivor.wait()
             survivor.start()
 
-        survivor.run([aisctl, "kv", "put", "colour", "red"])
+        survivor.run([AISCTL, "kv", "put", "colour", "red"])
         pair.lose_power(1)
         first = pair.wait_for(lambda answer: answer.node == "node2")
-        survivor.run([aisctl, "kv", "put", "colour", "green"])
+        survivor.run([AISCTL, "kv", "put", "colour", "green"])
         restart(signal.SIGRTMIN)
-        survivor.run([aisctl, "kv", "put", "shape", "round"])  # this needs quorum and durable state
-        assert survivor.run([aisctl, "kv", "get", "colour"]).strip() == "green"
+        survivor.run([AISCTL, "kv", "put", "shape", "round"])  # this needs quorum and durable state
+        assert survivor.run([AISCTL, "kv", "get", "colour"]).strip() == "green"
         assert pair.wait_for().pid == first.pid, pair.logs()
         os.kill(first.pid, signal.SIGKILL)
         pair.wait_for(lambda answer: answer.pid != first.pid)
@@ -144,4 +140,4 @@ class TestFencing:
         wait_until(lambda: "restarting" in file.read_text(), TIMEOUT, "the history is stored")
         restart(signal.SIGKILL)
         wait_until(lambda: "aisctl node confirm-off node1" in status(), TIMEOUT, status)
-        assert "restarting" in survivor.run([aisctl, "service", "history", "web"])
+        assert "restarting" in survivor.run([AISCTL, "service", "history", "web"])

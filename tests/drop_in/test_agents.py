@@ -17,6 +17,7 @@ from aisexec_tools.lab import command
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
+from tests.harness.forking import AISCTL
 from tests.harness.node import Node
 from tests.harness.wait import wait_until
 
@@ -112,7 +113,7 @@ def test_server_is_started_restarted_and_stopped_by_its_agent(
     assert first, shown()
     os.kill(first, signal.SIGKILL)
     wait_until(lambda: pid() not in (0, first), TIMEOUT, shown)
-    node.run([sys.executable, "-m", "aisexec_tools.amf.command", "lock", "web"], timeout=TIMEOUT)
+    node.run([AISCTL, "service", "stop", "web"], timeout=TIMEOUT)
     assert not pid(), shown()
 
 

@@ -124,7 +124,7 @@ def wait_for(machine: DebianMachine, *, runs: bool) -> None:
 
 
 def explain(machine: DebianMachine) -> str:
-    return machine.call("aisexec-amf || true; journalctl --no-pager -n 150; systemd-cgls --no-pager")[1]
+    return machine.call("aisctl status || true; journalctl --no-pager -n 150; systemd-cgls --no-pager")[1]
 
 
 def pids(machine: DebianMachine) -> list[str]:
@@ -141,13 +141,13 @@ def test_services_keep_running_while_the_daemon_restarts(machine: DebianMachine)
         "systemctl restart corosync",
         "systemctl kill --signal=SIGKILL --kill-who=main corosync",
         "apt-get install --yes --reinstall /root/aisexec.deb",
-        "aisexec-amf maintenance on; systemctl stop corosync; sleep 6; systemctl start corosync",
+        "aisctl maintenance on; systemctl stop corosync; sleep 6; systemctl start corosync",
     ):
         executive = "systemctl show --value --property=MainPID corosync"
         last = machine.run(executive)
         machine.run(command, 300)
         wait_until(lambda: machine.run(executive) not in (last, "0\n"), TIMEOUT, "a new daemon process")  # noqa: B023
-        is_known = "aisexec-amf | grep -q 'foreign.*active'"
+        is_known = "aisctl service show foreign | grep -q ' active '"
         wait_until(lambda: machine.call(is_known)[0] == 0, TIMEOUT, lambda: explain(machine))  # noqa: B023
         assert pids(machine) == before, f"{command}\n{explain(machine)}"
     log = machine.run("journalctl --no-pager -u corosync")
@@ -172,8 +172,8 @@ def test_unit_failure_is_detected_through_systemd_signals(machine: DebianMachine
     restarted = process("many@6")
     kill("many@7")
     assert process("many@6") == restarted
-    assert "ended" not in machine.run("aisexec-amf history many6"), "an operator's restart is no failure"
-    assert "ended: signal" in machine.run("aisexec-amf history many7")
+    assert "ended" not in machine.run("aisctl service history many6"), "an operator's restart is no failure"
+    assert "ended: signal" in machine.run("aisctl service history many7")
 
 
 def test_services_stop_when_the_daemon_is_stopped_or_killed(machine: DebianMachine) -> None:
@@ -187,7 +187,7 @@ def test_services_stop_when_the_daemon_is_stopped_or_killed(machine: DebianMachi
     wait_for(machine, runs=False)
     machine.run("systemctl restart corosync")
     wait_for(machine, runs=True)
-    assert machine.call("aisexec-lck run job -- sh -c 'exit 7'")[0] == 7, "aisexec-lck uses the guard too"
+    assert machine.call("aisctl lock run job -- sh -c 'exit 7'")[0] == 7, "the command uses the guard too"
     machine.run("systemctl stop corosync", TIMEOUT * 2)
     wait_for(machine, runs=False)
     assert "remains running" not in machine.run("journalctl --no-pager -u corosync -n 5")

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 import shutil
-import sys
 from pathlib import Path
 
 import pytest
@@ -19,6 +18,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.disk import made_disk
 from tests.harness.fence import Fence
+from tests.harness.forking import AISCTL
 from tests.harness.node import ROOT
 from tests.harness.power import lose_power
 from tests.harness.shared.cluster.web_cluster import TIMEOUT, VIRTUAL
@@ -79,7 +79,7 @@ def test_drbd_is_promoted_before_it_is_mounted(tmp_path: Path, with_program: boo
         seen_by(first, place / "file").write_text("data")
         assert_stays_healthy(first, second)
 
-        first.run([sys.executable, "-m", "aisexec_tools.amf.command", "move", "db", "node2"])
+        first.run([AISCTL, "service", "move", "db", "node2"])
         first.log.wait_for("db on node2: active", TIMEOUT)
         first.log.wait_for(r"db on node2: active[\s\S]*db on node1: standby", TIMEOUT)
         assert seen_by(second, place / "file").read_text() == "data"

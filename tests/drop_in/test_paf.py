@@ -24,8 +24,10 @@ from tests.harness.agents import before_daemon
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
+from tests.harness.forking import AISCTL
 from tests.harness.node import ROOT, Node
 from tests.harness.power import lose_power
+from tests.harness.shared.cluster.aisctl import aisctl
 from tests.harness.shared.cluster.web_cluster import VIRTUAL
 from tests.harness.wait import wait_until
 
@@ -128,10 +130,8 @@ class Paf:
             streaming = self.writer.ask("select count(*) from pg_stat_replication where state = 'streaming'")
             if streaming != f"{count}\n":
                 return False
-            shown, _ = self.primary.popen([sys.executable, "-m", "aisexec_tools.amf.command"]).communicate(
-                timeout=TIMEOUT
-            )
-            standbys = [line for line in shown.splitlines() if " standby " in line]
+            shown = aisctl(self.primary, "service show db", None)
+            standbys = re.findall(r"^node\d +standby ", shown, re.M)
             return len(standbys) == count and not re.search("cannot take over|(?<!failed )to be", shown)
 
         wait_until(are_ready, TIMEOUT, self.logs)
@@ -200,18 +200,16 @@ def test_refused_move_waits_for_an_old_primary_that_cannot_take_the_service() ->
         link.apply()
         assert paf.writer.ask("insert into numbers select generate_series(-100, -1)") is not None
 
-        aisctl = [sys.executable, "-m", "aisexec_tools.aisctl"]
-        amf = [sys.executable, "-m", "aisexec_tools.amf.command"]
-        old.run([*aisctl, "service", "move", "db", f"node{new.nodeid}", "--no-wait"], TIMEOUT)
+        old.run([AISCTL, "service", "move", "db", f"node{new.nodeid}", "--no-wait"], TIMEOUT)
         new.log.wait_for("Switchover has been canceled", 2 * TIMEOUT)
-        old.run([*amf, "lock", f"db/node{old.nodeid}", "--no-wait"], TIMEOUT)
+        old.run([AISCTL, "service", "stop", f"db/node{old.nodeid}", "--no-wait"], TIMEOUT)
 
         def status() -> str:
-            return " ".join(new.popen([*aisctl, "status"]).communicate(timeout=TIMEOUT)[0].split())
+            return " ".join(new.popen([AISCTL, "status"]).communicate(timeout=TIMEOUT)[0].split())
 
         wait_until(lambda: f"because node{old.nodeid} may have newer data" in status(), TIMEOUT, status)
         link.clear()
-        old.run([*amf, "unlock", f"db/node{old.nodeid}"], TIMEOUT)
+        old.run([AISCTL, "service", "start", f"db/node{old.nodeid}"], TIMEOUT)
         wait_until(lambda: paf.writer.ask("select count(*) from numbers") == "100\n", TIMEOUT, paf.logs)
         assert paf.primary is old
 
@@ -226,8 +224,7 @@ def test_paf_switches_over_fails_over_and_loses_nothing(paf: Paf) -> None:
     paf.write()
     assert_stays_healthy(*cluster.nodes.values())
 
-    command = [sys.executable, "-m", "aisexec_tools.amf.command", "move", "db", f"node{second.nodeid}"]
-    first.run(command, TIMEOUT)
+    aisctl(first, f"service move db node{second.nodeid}")
     first.log.wait_for(f"db on node{second.nodeid}: active", TIMEOUT)
     paf.write()
     paf.wait_for_standbys()

@@ -87,17 +87,17 @@ def test_device_keeps_the_last_of_three_quorate(device: QuorumDevice) -> None:
 def test_node_that_boots_alone_does_not_start_what_its_peer_runs_in_maintenance(device: QuorumDevice) -> None:
     cluster = device.cluster
 
-    def amf(nodeid, *words):
-        return cluster[nodeid].machine.call([sys.executable, "-m", "aisexec_tools.amf.command", *words])
+    def aisctl(nodeid, *words):
+        return cluster[nodeid].machine.call([sys.executable, "-m", "aisexec_tools.aisctl", *words])
 
     for node in cluster.nodes.values():
         node.machine.path("etc/corosync/amf.conf").write_text("service db {\n run = /bin/sleep 600\n}\n")
     assert cluster[1].machine.call(["corosync-cfgtool", "-R"])[0] == 0
-    cluster.wait_for(lambda: amf(1, "status")[0] == 0, 40, "the service runs")
+    cluster.wait_for(lambda: aisctl(1, "status")[0] == 0, 40, "the service runs")
 
     cluster[2].machine.cut_power()
     device.wait_votes({1: (2, True, "A,V,NMW")})
-    status, text = amf(1, "maintenance", "on")
+    status, text = aisctl(1, "maintenance", "on")
     assert status != 0
     assert "could get quorum without knowing of the maintenance" in text
 
@@ -105,7 +105,7 @@ def test_node_that_boots_alone_does_not_start_what_its_peer_runs_in_maintenance(
     cluster.wait_together([1, 2])
     device.start(2)
     device.wait_votes(dict.fromkeys((1, 2), (3, True, "A,V,NMW")))
-    assert amf(1, "maintenance", "on")[0] == 0
+    assert aisctl(1, "maintenance", "on")[0] == 0
     cluster[2].machine.cut_power()
     device.stop(1)
     cluster[1].stop()
@@ -113,4 +113,4 @@ def test_node_that_boots_alone_does_not_start_what_its_peer_runs_in_maintenance(
     cluster.wait_together([2])
     device.start(2)
     device.wait_votes({2: (2, True, "A,V,NMW")})
-    cluster.wait_for(lambda: "node1 to rejoin" in amf(2, "why", "db")[1], 40, "node 2 waits for node 1")
+    cluster.wait_for(lambda: "node1 to rejoin" in aisctl(2, "service", "why", "db")[1], 40, "node 2 waits")

@@ -22,6 +22,7 @@ from tests.conftest import need
 from tests.drop_in.database import AS_POSTGRES, PROGRAMS, Writer, switch_on
 from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
+from tests.harness.forking import AISCTL
 from tests.harness.node import ROOT, Node
 from tests.harness.power import lose_power
 from tests.harness.shared.cluster.state_command import run as state
@@ -32,8 +33,8 @@ from tests.harness.shared.drop_in.postgresql import (
     REPLICA_MARKS,
     Pair,
     Replicas,
-    amf,
     primary_of,
+    service,
 )
 from tests.harness.shared.drop_in.postgresql import directory as directory
 from tests.harness.wait import wait_until
@@ -92,11 +93,12 @@ def test_no_row_is_lost_in_two_power_losses(directory: Path, order: str) -> None
 
         def is_served_or_refused() -> bool:
             running = [node for node in cluster.nodes.values() if node.running]
-            why = "".join(amf(node, "why", "db") for node in running)
+            why = "".join(service(node, "why db") for node in running)
             if len(running) == 1 and (
                 advice := re.search(r"aisctl node confirm-off (\w+)", why)
             ):
-                amf(running[0], "gone", "--no-wait", advice[1])
+                confirm_off = [AISCTL, "node", "confirm-off", "--yes", "--no-wait", advice[1]]
+                running[0].popen(confirm_off).wait(2 * TIMEOUT)
             return not running or writer.write() or (len(running) == 1 and "--accept-data-loss" in why)
 
         for letter in "rpr" if order == "accepted" else order:
@@ -109,7 +111,7 @@ def test_no_row_is_lost_in_two_power_losses(directory: Path, order: str) -> None
             assert len(writer.acknowledged) >= 2
             assert not writer.lost(), env.logs()
             return
-        amf(replica, "promote", "db", f"node{replica.nodeid}", "--accept-data-loss")
+        service(replica, f"promote db node{replica.nodeid} --accept-data-loss --yes")
         wait_until(writer.write, TIMEOUT, env.logs)
         (lost,) = writer.lost()
         switch_on(cluster, primary)
@@ -143,7 +145,7 @@ def test_hung_primary_is_replaced_without_waiting_for_demote_or_stop(directory: 
                 with suppress(ProcessLookupError):
                     os.kill(int(child), signal.SIGSTOP)
             env.wait_for_writes_on(replica)
-        history = amf(replica, "history")
+        history = service(replica, "history")
         assert "pgsql failed: timed out" in history
         assert "cannot be stopped" not in history
         assert env.fence.off == []
@@ -159,7 +161,7 @@ def test_load_causes_no_failover(directory: Path) -> None:
             print(pgbench.communicate(timeout=180)[0], file=sys.stderr)
             assert pgbench.returncode == 0, env.logs()
         assert primary_of(env.cluster) is primary
-        history = amf(primary, "history")
+        history = service(primary, "history")
         # A successful start can quote psql, whose connection "failed" while the server was starting.
         outcomes = re.sub(r"( succeeded after [^:\n]*): .*", r"\1", history)
         assert not re.search("failed|timed out", outcomes), history
@@ -183,7 +185,7 @@ def test_database_leaves_a_full_disk(directory: Path) -> None:
         env.writer.outage = 0.0
         command("mount", "-o", f"remount,size={shutil.disk_usage(disk).used + 2**16}", str(disk))
         env.wait_for_writes_on(replica)
-        assert "/srv/pg has 0M free, less than 1G" in amf(replica, "why", "db")
+        assert "/srv/pg has 0M free, less than 1G" in service(replica, "why db")
         command("mount", "-o", "remount,size=2G", str(disk))
         wait_until(env.can_take_over, 5 * TIMEOUT, env.logs)
 
@@ -202,7 +204,7 @@ def test_restart_and_changed_agent_line_pause_writes_briefly(directory: Path, sc
 
         for act in (lambda: aisctl(primary, "service", "restart", "db", "--no-wait"), change):
             env.restarted_by(act)
-            assert "timed out" not in amf(primary, "history")
+            assert "timed out" not in service(primary, "history")
             assert primary_of(env.cluster) is primary
             wait_until(env.can_take_over, 3 * TIMEOUT, env.logs)
         assert not env.writer.lost()
@@ -271,7 +273,7 @@ def test_restored_backup_does_not_promote_the_replica_that_was_current_then(dire
         new.stop()
         for node in (old, new):
             shutil.rmtree(node.state_dir / JOURNAL_FOLDER, ignore_errors=True)  # there may be none
-            state(node, "restore", backup)
+            state(node, "restore", "--yes", backup)
         cluster.start()
         env.wait_for_writes_on(new)
 

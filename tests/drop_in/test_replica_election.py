@@ -9,7 +9,7 @@ from __future__ import annotations
 from tests.drop_in.database import PROGRAMS, Writer
 from tests.harness.power import lose_power
 from tests.harness.shared.cluster.web_cluster import TIMEOUT
-from tests.harness.shared.drop_in.postgresql import REPLICA_MARKS, Pair, amf, primary_of
+from tests.harness.shared.drop_in.postgresql import REPLICA_MARKS, Pair, primary_of, service
 from tests.harness.shared.drop_in.postgresql import directory as directory
 from tests.harness.wait import wait_until
 
@@ -75,6 +75,6 @@ def test_replica_that_never_followed_the_new_primary_is_not_promoted(directory):
 
         def is_refused():
             assert writer.ask("select 1") is None, f"rows {writer.lost()} are lost\n{env.logs()}"
-            return "--accept-data-loss" in amf(replica, "why", "db")
+            return "--accept-data-loss" in service(replica, "why db")
 
-        wait_until(is_refused, 2 * TIMEOUT, lambda: amf(replica, "why", "db") + env.logs())
+        wait_until(is_refused, 2 * TIMEOUT, lambda: service(replica, "why db") + env.logs())

@@ -40,8 +40,8 @@ def test_service_has_one_primary_after_losing_its_standby(tmp_path: Path, fault:
             except FileNotFoundError:
                 return ""
 
-        def amf(nodeid: int, *words: str) -> tuple[int, str]:
-            return cluster[nodeid].machine.call([sys.executable, "-m", "aisexec_tools.amf.command", *words])
+        def aisctl(nodeid: int, *words: str) -> tuple[int, str]:
+            return cluster[nodeid].machine.call([sys.executable, "-m", "aisexec_tools.aisctl", *words])
 
         configure(cluster)
         device.start_server()
@@ -51,11 +51,11 @@ def test_service_has_one_primary_after_losing_its_standby(tmp_path: Path, fault:
         device.wait_votes(dict.fromkeys(cluster.nodes, (3, True, "A,V,NMW")))
         cluster.wait_for(lambda: {role(1), role(2)} == {"Promoted", "Unpromoted"}, TIMEOUT, "a primary")
         if role(primary) != "Promoted":
-            amf(1, "move", "db", f"node{primary}")
+            aisctl(1, "service", "move", "db", f"node{primary}")
         cluster.wait_for(
             lambda: (role(primary), role(standby)) == ("Promoted", "Unpromoted"), TIMEOUT, "moved"
         )
-        cluster.wait_for(lambda: amf(primary, "status")[0] == 0, TIMEOUT, "a current standby")
+        cluster.wait_for(lambda: aisctl(primary, "status")[0] == 0, TIMEOUT, "a current standby")
 
         log = cluster[primary].machine.path("var/log/corosync/executive")
         start = len(log.read_text())
@@ -73,7 +73,8 @@ def test_service_has_one_primary_after_losing_its_standby(tmp_path: Path, fault:
             wait_until(lambda: role(survivor) == "Promoted", TIMEOUT, cluster[survivor].log_end)
             assert role(primary) == ""
         device.wait_votes({survivor: (2, True, "A,V,NMW")})
-        cluster.wait_for(lambda: "degraded" in amf(survivor, "why", "db")[1], TIMEOUT, "it serves alone")
+        why = "service", "why", "db"
+        cluster.wait_for(lambda: "degraded" in aisctl(survivor, *why)[1], TIMEOUT, "it serves alone")
         assert role(survivor) == "Promoted"
         if survivor == primary:
             assert "Members left" in log.read_text()[start:]

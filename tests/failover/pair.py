@@ -240,18 +240,18 @@ class Ours(Pair):
     def begin(self) -> None:
         pass
 
-    def _amf(self, *words: str) -> tuple[int, str]:
+    def _aisctl(self, *words: str) -> tuple[int, str]:
         node = next(node for node in self.cluster.nodes.values() if node.machine.up)
-        return node.machine.call([sys.executable, "-m", "aisexec_tools.amf.command", *words])
+        return node.machine.call([sys.executable, "-m", "aisexec_tools.aisctl", *words])
 
     def sees_both(self) -> bool:
-        return "2 of 2 nodes" in self._amf()[1]
+        return "2 of 2 nodes" in self._aisctl("status")[1]
 
     def is_ready(self) -> bool:
-        return self._amf("status")[0] == 0
+        return self._aisctl("status")[0] == 0
 
     def move(self) -> None:
-        self._amf("move", "web")
+        self._aisctl("service", "move", "web")
 
     def stop(self, node: ClusterNode) -> None:
         node.stop()
@@ -261,7 +261,7 @@ class Ours(Pair):
         node.start()
 
     def maintain(self, on: bool) -> None:
-        status, text = self._amf("maintenance", "on" if on else "off")
+        status, text = self._aisctl("maintenance", "on" if on else "off")
         assert status == 0, text
 
 

@@ -125,7 +125,7 @@ class OurReplicas(Replicated, Ours):
         return super().is_ready() and self.follows(OUR_ATTRIBUTE, "db.pgsql")
 
     def move(self) -> None:
-        self._amf("move", "db")
+        self._aisctl("service", "move", "db")
 
 
 REPLICA = """

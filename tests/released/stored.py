@@ -31,7 +31,7 @@ RELEASES = {
     "1.12.0": ("addf53d2", "aisexec_tools.compat.state"),
     "1.13.0": ("3281579a", "aisexec_tools.compat.state"),
 }
-"""The commit of each release that has a journal, and the module of its aisexec-state."""
+"""The commit of each release that has a journal, and what `python -m` runs for its backups."""
 BACKUP = "backup"
 CLIENT = Path(__file__).with_name("stored_client.py")
 
@@ -57,7 +57,7 @@ def record(version, directory):
         node.stop()
         cluster.start()
         run("-P", CLIENT, "second", node.pid)
-        run("-m", command, "backup", directory / BACKUP)
+        run("-m", *command.split(), "backup", directory / BACKUP)
         run("-P", CLIENT, "crash", node.pid)
         node.wait()
     with tarfile.open(archive_of(version), "w:xz") as archive:

@@ -8,7 +8,6 @@ from aisexec.services.durable.engine import Durable
 from aisexec.services.failover.amf.engine import Amf
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl import state as aisctl_state
-from aisexec_tools.compat import state as compat_state
 from aisexec_tools.sim.checkers.standing import must_have_durable_state
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.durable import two_disks
@@ -131,15 +130,12 @@ class Keys:
         self._has_resumed = True
 
 
-@pytest.mark.parametrize("command", ["aisctl", "aisexec-state"])
 @pytest.mark.parametrize(
     ("plan", "what"),
     [(THREE + "0 start 3\n3 leave 3\n" + NEW_DISK, "node 3"), (TWO + NEW_DISK, "the lost state of node 2")],
     ids=["absent node", "all are members"],
 )
-def test_go_on_names_the_absent_node_and_not_the_member_with_a_new_disk(
-    plan, what, command, monkeypatch, capsys
-):
+def test_go_on_names_the_absent_node_and_not_the_member_with_a_new_disk(plan, what, monkeypatch, capsys):
     simulation, said, states = Simulation(parse(plan), trace=False), [], []
     node = simulation.network.nodes[1]
     monkeypatch.setattr(cmap, "Handle", lambda **options: Keys(node))
@@ -147,11 +143,8 @@ def test_go_on_names_the_absent_node_and_not_the_member_with_a_new_disk(
 
     def go_on():
         node._log = lambda subsystem, priority, line: said.append(line)
-        if command == "aisctl":
-            aisctl_state.go_on.main([], standalone_mode=False)
-            assert said[0].endswith(f"Resume without {what}?")
-        else:
-            assert compat_state.main(["go-on"]) == 0
+        aisctl_state.go_on.main([], standalone_mode=False)
+        assert said[0].endswith(f"Resume without {what}?")
 
     simulation.network.later(17, go_on)
     simulation.network.later(19, lambda: states.append(node.executive.services[Durable.id].is_writable))

@@ -1,6 +1,7 @@
 """The health model, and what `aisctl status` makes of it, in situations where a status could mislead."""
 
 import json
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -14,7 +15,7 @@ from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX, QUIET_TIME
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import ClusterHealth, Health, NodeState, Release
 from aisexec_ipc.votes import TieBreaker
-from aisexec_tools.amf import command
+from aisexec_tools.aisctl.main import main
 from aisexec_tools.common.health import takeover_delay
 from aisexec_tools.sim.cluster import programs
 from aisexec_tools.sim.cluster.arbiter import Arbiter
@@ -44,15 +45,20 @@ def service(cluster, at="alpha"):
 
 @pytest.fixture
 def status(capsys, monkeypatch):
-    """Return a function that runs `aisctl status` on a simulated node."""
-    monkeypatch.setattr(command, "name_of_cluster", lambda: "demo")
+    """Return a function that runs `aisctl status`, or another query, on a simulated node."""
 
-    def run(cluster, at="alpha", *, as_json=False):
-        amf = SimpleNamespace(entities=lambda: cluster.rows(at=at), health=lambda: cluster.health(at))
-        code = command.status(amf, SimpleNamespace(entity=None, json=as_json, watch=False))
-        return code, capsys.readouterr().out
+    def run(cluster, at="alpha", words="status"):
+        amf = SimpleNamespace(entities=lambda **_: cluster.rows(at=at), health=lambda **_: cluster.health(at))
+        monkeypatch.setattr("libais.amf_admin.Handle", lambda **_: nullcontext(amf))
+        return main(words.split()), capsys.readouterr().out
 
     return run
+
+
+def places(status, cluster, at):
+    """Return what `aisctl service show web` says about each node."""
+    _, output = status(cluster, at, "service show web --json")
+    return {one["node"]: one for one in json.loads(output)["nodes"]}
 
 
 def test_healthy_cluster_looks_the_same_from_every_node(status):
@@ -62,9 +68,9 @@ def test_healthy_cluster_looks_the_same_from_every_node(status):
         assert (health.here, health.state, health.summary) == (name, Health.HEALTHY, "healthy")
         assert (health.services[0].active, health.services[0].standby) == (("alpha",), ("beta",))
         assert ClusterHealth.from_json(json.loads(json.dumps(health.as_json()))) == health
-    code, output = status(cluster, as_json=True)
-    assert (code, json.loads(output)["state"]) == (0, "fine")
-    assert json.loads(output).keys() == {"cluster", "state", "nodes", "services", "warnings", "health"}
+    code, output = status(cluster, words="status --json")
+    assert (code, json.loads(output)["state"]) == (0, "healthy")
+    assert ClusterHealth.from_json(json.loads(output)) == cluster.health()
 
 
 @pytest.mark.parametrize("rest", ["", "mount = /dev/sdb /srv\n"], ids=["program", "disk"])
@@ -181,7 +187,7 @@ def test_cut_off_node_claims_nothing_about_the_others(status):
     assert [node.state for node in health.nodes[1:]] == [NodeState.UNKNOWN] * 2
     assert (health.durable.state, "no quorum" in health.durable.reason) == (Health.FAILED, True)
     code, output = status(cluster)
-    assert (code, "nowhere" in output, "state on beta, gamma unknown" in output) == (2, False, True)
+    assert (code, "nowhere" in output, "state on beta, gamma unknown" in output) == (3, False, True)
     assert "web is not active on any node." not in cluster.why("web")
     assert [row.note for row in cluster.what_if("beta")] == ["unknown: this node has no quorum"]
     assert service(cluster, "beta").active == ("beta",)
@@ -200,9 +206,8 @@ def test_dead_node_is_not_called_active_and_is_lost_since_it_died(status):
     assert (web.state, web.active, web.may_lose_data) == (Health.UNKNOWN, (), True)
     assert "confirm-off alpha" in web.next_step
     assert "data can be lost" in web.next_step
-    (row,) = (one for one in json.loads(status(cluster, "beta", as_json=True)[1])["services"][0]["nodes"]
-              if one["node"] == "alpha")  # fmt: skip
-    assert (row["role"], row["since"]) == ("lost", pytest.approx(died_at, abs=1))
+    row = places(status, cluster, "beta")["alpha"]
+    assert (row["role"], row["since"]) == ("unknown", pytest.approx(died_at, abs=1))
     assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
     assert cluster.runs("web", "beta")
     cluster.pass_time(1)
@@ -284,14 +289,14 @@ def test_what_if_knows_of_maintenance():
 
 def test_locked_standby_is_listed_and_degrades_the_service(status):
     cluster = started(PAIRED)
-    assert status(cluster)[1].startswith("demo: quorate, 3 of 3 nodes")
+    assert "healthy (3 of 3 nodes, seen from alpha)\n" in status(cluster)[1]
     assert cluster.order(Operation.LOCK, "beta") == "OK"
     cluster.pass_time(1)
     web = service(cluster)
     assert web.reason == "It has no failover target (beta is on standby)."
     assert web.next_step == "Run: aisctl node unstandby beta"
     code, output = status(cluster)
-    assert (code, "beta: standby." in output) == (1, True)
+    assert (code, ["beta", "standby", "2"] in map(str.split, output.splitlines())) == (1, True)
 
 
 def test_loss_of_a_node_that_only_votes_is_shown(status):
@@ -301,7 +306,7 @@ def test_loss_of_a_node_that_only_votes_is_shown(status):
     cluster.pass_time(1)
     assert service(cluster).next_step == "Bring gamma back into the cluster."
     code, output = status(cluster)
-    assert (code, output.startswith("demo: quorate, 2 of 3 nodes")) == (1, True)
+    assert (code, "(2 of 3 nodes, seen from alpha)" in output) == (1, True)
 
 
 def test_failure_notes_disappear_after_recovery(status):
@@ -311,12 +316,6 @@ def test_failure_notes_disappear_after_recovery(status):
     assert [row.note for row in cluster.rows() if row.note] == []
     assert "alpha (first choice): active" in cluster.why("web")
     assert status(cluster)[0] == 0
-
-
-def roles(status, cluster, at):
-    """Return the role of each node in the first service, as `aisexec-amf status` shows it."""
-    places = json.loads(status(cluster, at, as_json=True)[1])["services"][0]["nodes"]
-    return {one["node"]: one["role"] for one in places}
 
 
 @pytest.mark.parametrize("nodes", [2, 3])
@@ -374,7 +373,7 @@ def test_service_is_unknown_until_a_new_guard_has_reported(status, monkeypatch):
         web = service(cluster, name)
         assert (web.state, web.active) == (Health.UNKNOWN, ())
         assert web.reason == "It may be running on alpha, where the guard has not reported what runs."
-        assert roles(status, cluster, name)["alpha"] == "unknown"
+        assert places(status, cluster, name)["alpha"]["role"] == "unknown"
     cluster.pass_time(3)
     assert service(cluster).state is Health.HEALTHY
 

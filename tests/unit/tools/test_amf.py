@@ -1,20 +1,18 @@
-"""The status output of aisexec-amf, and its detection of completed administrative commands."""
+"""How the commands show services, and their detection of completed administrative commands."""
 
 import json
 from contextlib import nullcontext
 from dataclasses import replace
-from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
 
+from aisexec_tools.aisctl.main import main
 from aisexec_tools.amf.admin_commands import is_done
-from aisexec_tools.amf.command import main, of_entity
-from aisexec_tools.amf.command import status as show_status
-from aisexec_tools.amf.status import DEGRADED, DOWN, FINE, ago, as_json, as_text, exit_status
+from aisexec_tools.amf.status import ago, service_rows
 from aisexec_tools.common.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
 from libais.amf_admin import Admin, Entity, HaState, Operation, Operational, Presence, RefusedError, Row
-from libais.errors import NotExistError
+from libais.errors import LibraryError
 
 pytestmark = pytest.mark.tier("test")
 
@@ -42,7 +40,7 @@ def unit(name, number, state=ON, presence=Presence.INSTANTIATED, since=10, note=
     when = (NOW - since) * 10**9
     return Row(
         Entity.UNIT, f"su={number},sg={name}", f"n{number}", f"sg={name}", note,
-        nodeid=number, operational=state, presence=presence, since=when,
+        nodeid=number, operational=state, presence=presence, since=when, admin=Admin.UNLOCKED,
     )  # fmt: skip
 
 
@@ -52,21 +50,23 @@ WEB = [*NODES, service("web"), place("web", 1, since=273_600), place("web", 2, H
 MEMBERS = (NodeHealth("alpha", 1, NodeState.ONLINE), NodeHealth("beta", 2, NodeState.ONLINE))
 
 
-@pytest.fixture(autouse=True)
-def cluster_name(monkeypatch):
-    monkeypatch.setattr("aisexec_tools.amf.command.name_of_cluster", lambda: "demo")
+def connect_to(monkeypatch, rows, health):
+    """Let the commands reach a mock of the daemon, and return it."""
+    amf = MagicMock(**{"entities.return_value": rows, "health.return_value": health})
+    monkeypatch.setattr("libais.amf_admin.Handle", lambda **_: nullcontext(amf))
+    return amf
 
 
 def test_escape_sequences_of_a_service_do_not_reach_the_terminal(monkeypatch, capsys):
     text = "\x1b]0;title\x07"
     rows = [*NODES, service("web"), unit("web", 1, OFF, note=text), place("web", 1, note=text)]
     health = ClusterHealth("demo", "alpha", True, MEMBERS, (ServiceHealth("web", Health.FAILED, text),))
-    amf = MagicMock(**{"entities.return_value": rows, "health.return_value": health})
+    amf = connect_to(monkeypatch, rows, health)
     amf.why.return_value = text
     amf.what_if.return_value = [place("web", 1, note=text)]
     amf.order.side_effect = RefusedError(text)
-    monkeypatch.setattr("libais.amf_admin.Handle", lambda **_: nullcontext(amf))
-    for words in ("status", "why web", "show web", "what-if alpha", "lock web --no-wait"):
+    queries = "status", "service why web", "service show web", "node what-if alpha"
+    for words in (*queries, "service stop web --no-wait"):
         main(words.split())
         printed = "".join(capsys.readouterr())
         assert "\\x1b]0;title\\x07" in printed, words
@@ -79,52 +79,46 @@ def model(**states):
 
 
 def test_status_table_lists_unhealthy_services_first():
-    failed = unit("db", 2, OFF, note="program does not start; aisexec-amf repaired beta", since=2)
+    failed = unit("db", 2, OFF, note="program does not start", since=2)
     step = Row(
         Entity.COMPONENT, "c", "postgresql", "su=1,sg=db",
         nodeid=1, presence=Presence.INSTANTIATING, since=(NOW - 8) * 10**9,
     )  # fmt: skip
     rows = [*WEB, service("db"), place("db", 1, done=False), step, failed, service("old", Admin.LOCKED)]
     health = model(web=Health.HEALTHY, db=Health.FAILED, old=Health.STOPPED)
-    assert as_text("demo", rows, NOW, health).splitlines() == [
-        "demo: quorate, 2 of 2 nodes                             db: failed",
-        "SERVICE  NODE   ROLE      SINCE    NOTE",
-        "db       alpha  starting  10 s     starting postgresql for 8 s",
-        "         beta   failed    2 s      program does not start; aisexec-amf repaired beta",
-        "web      alpha  active    3 d 4 h",
-        "         beta   standby   10 s",
-        "old             locked",
-        "",
-        "db: failed. The reason.",
+    assert list(service_rows(rows, NOW, health)) == [
+        ("db", "alpha", "starting", "10 s", "starting postgresql for 8 s"),
+        ("", "beta", "failed", "2 s", "program does not start"),
+        ("web", "alpha", "active", "3 d 4 h", ""),
+        ("", "beta", "standby", "10 s", ""),
+        ("old", "", "locked", "", ""),
     ]
 
 
-def test_without_quorum_the_state_on_other_nodes_is_unknown():
+def test_without_quorum_the_state_on_other_nodes_is_unknown(monkeypatch, capsys):
     rows = [CLUSTER._replace(operational=OFF), NODES[1], node(2, "beta", OFF, "not there"), service("web")]
     nodes = (MEMBERS[0], NodeHealth("beta", 2, NodeState.UNKNOWN))
-    text = as_text("demo", rows, NOW, replace(model(web=Health.UNKNOWN), quorate=False, nodes=nodes))
-    assert text.splitlines()[0].endswith("no quorum on this node; state on beta unknown")
-    assert "nowhere" not in text
+    health = replace(model(web=Health.UNKNOWN), quorate=False, nodes=nodes)
+    connect_to(monkeypatch, rows, health)
+    assert main(["status"]) == 3
+    assert capsys.readouterr().out.startswith("demo: no quorum on this node; state on beta unknown (")
+    assert list(service_rows(rows, NOW, health)) == [("web", "", "unknown", "", "")]
 
 
-def test_status_without_services_says_so():
-    assert "amf.conf is missing" in as_text("demo", [CLUSTER], NOW, model())
-    assert exit_status(model()) == FINE
+def test_status_without_services_says_so(monkeypatch, capsys):
+    connect_to(monkeypatch, [CLUSTER], model())
+    assert main(["status"]) == 0
+    assert "No services are configured" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
-    ("health", "state"),
-    [
-        (Health.HEALTHY, FINE),
-        (Health.STOPPED, FINE),
-        (Health.DEGRADED, DEGRADED),
-        (Health.FAILED, DOWN),
-        (Health.UNKNOWN, DOWN),
-    ],
+    ("health", "status"),
+    [(Health.HEALTHY, 0), (Health.STOPPED, 0), (Health.DEGRADED, 1), (Health.FAILED, 2), (Health.UNKNOWN, 3)],
 )
-def test_exit_status_follows_from_the_health_model(health, state):
-    assert exit_status(model(web=health)) == state
-    assert json.loads(as_json("demo", WEB, model(web=health)))["state"] == ("fine", "degraded", "down")[state]
+def test_exit_status_follows_from_the_health_model(health, status, monkeypatch, capsys):
+    connect_to(monkeypatch, WEB, model(web=health))
+    assert main(["status", "--json"]) == status
+    assert json.loads(capsys.readouterr().out)["services"][0]["state"] == health.value
 
 
 @pytest.mark.parametrize(
@@ -135,13 +129,14 @@ def test_durations_show_the_two_largest_units(seconds, text):
     assert ago(seconds) == text
 
 
-def test_rows_are_filtered_by_entity():
+def test_status_of_one_service_ignores_the_others(monkeypatch, capsys):
     rows = [*WEB, service("db"), place("db", 1), unit("web", 1), unit("db", 1)]
-    assert {row.of for row in of_entity(rows, "db") if row.entity is Entity.UNIT} == {"sg=db"}
-    assert {row.nodeid for row in of_entity(rows, "beta") if row.entity is Entity.ASSIGNMENT} == {2}
-    assert {row.name for row in of_entity(rows, "db/n1") if row.entity is Entity.UNIT} == {"su=1,sg=db"}
-    with pytest.raises(NotExistError):
-        of_entity(rows, "wbe")
+    connect_to(monkeypatch, rows, model(web=Health.HEALTHY, db=Health.FAILED))
+    for name, status in (("web", 0), ("db", 2)):
+        assert main(["status", name, "--json"]) == status
+        assert [one["name"] for one in json.loads(capsys.readouterr().out)["services"]] == [name]
+    assert main(["status", "wbe"]) != 0
+    assert "there is no service 'wbe'" in capsys.readouterr().err
 
 
 MOVED = [*NODES, service("web"), place("web", 2), place("web", 1, HaState.STANDBY)]
@@ -181,45 +176,40 @@ def test_a_unit_is_named_by_its_service_and_node():
     assert is_done(Operation.RESTART, before, after, "web/n1", "")
 
 
-def test_node_with_only_a_standby_is_healthy():
-    amf = SimpleNamespace(entities=lambda: WEB, health=lambda: model(web=Health.HEALTHY, db=Health.FAILED))
-    assert show_status(amf, SimpleNamespace(entity="beta", json=False, watch=False)) == FINE
-
-
 def test_restart_of_a_stopped_unit_is_done_immediately():
     rows = [*WEB, unit("web", 1), unit("web", 2, presence=Presence.UNINSTANTIATED)]
     assert is_done(Operation.RESTART, rows, rows, "beta", "")
     assert not is_done(Operation.RESTART, rows, rows, "alpha", "")
 
 
-def test_usage_error_exits_with_64(capsys):
-    with pytest.raises(SystemExit) as ended:
-        main(["mvoe", "web"])
-    assert ended.value.code == 64
+def test_unknown_command_exits_with_64():
+    assert main(["service", "mvoe", "web"]) == 64
 
 
 def test_check_validates_a_file_against_the_nodelist(tmp_path, monkeypatch, capsys):
     main_file = tmp_path / "corosync.conf"
     main_file.write_text(
         "totem {\n version: 2\n transport: udpu\n}\n"
-        "nodelist {\n node {\n  ring0_addr: 10.1.1.1\n  nodeid: 1\n  name: alpha\n }\n}\n"
+        "nodelist {\n node {\n  ring0_addr: 127.0.0.1\n  nodeid: 1\n  name: alpha\n }\n}\n"
     )
+    monkeypatch.setattr("aisexec_tools.aisctl.config.Files", MagicMock(side_effect=LibraryError("no daemon")))
     monkeypatch.setenv("COROSYNC_MAIN_CONFIG_FILE", str(main_file))
     new = tmp_path / "new"
+    check = ["config", "check", "--local", "--allow-missing", str(new)]
     new.write_text("service web {\n run = true\n nodes = alfa\n}\n")
-    assert main(["check", str(new)]) == 1
-    assert capsys.readouterr().out.startswith(f"{new}:3: there is no node 'alfa'")
+    assert main(check) == 1
+    assert f"{new}:3: there is no node 'alfa'" in capsys.readouterr().err
     new.write_text("service web {\n run = true\n nodes = alpha\n}\n")
-    assert main(["check", str(new)]) == 0
-    assert capsys.readouterr().out == ""
+    assert main(check) == 0
+    assert capsys.readouterr().out.startswith("Valid on this node.")
     main_file.unlink()
-    assert main(["check", str(new)]) == 1
+    assert main(check) == 1
 
 
-def test_status_shows_the_warnings(capsys):
+def test_status_shows_the_warnings(monkeypatch, capsys):
     health = replace(model(), warnings=("amf.conf on beta differs",))
-    amf = SimpleNamespace(entities=lambda: [CLUSTER], health=lambda: health)
-    show_status(amf, SimpleNamespace(entity=None, json=False, watch=False))
+    connect_to(monkeypatch, [CLUSTER], health)
+    main(["status"])
     assert capsys.readouterr().out.splitlines()[1] == "Warning: amf.conf on beta differs"
-    show_status(amf, SimpleNamespace(entity=None, json=True, watch=False))
+    main(["status", "--json"])
     assert json.loads(capsys.readouterr().out)["warnings"] == ["amf.conf on beta differs"]

@@ -8,7 +8,7 @@ import pytest
 from aisexec.config.effective import effective
 from aisexec.config.load import load
 from aisexec.config.machine import this_machine
-from aisexec_tools.amf.command import main
+from aisexec_tools.aisctl.main import main
 from aisexec_tools.importing.reading import SIZE_MAX
 
 pytestmark = pytest.mark.tier("ci")
@@ -268,11 +268,11 @@ def run(tmp_path, capsys, monkeypatch):
     def run(source, status=0):
         file = tmp_path / "source"
         file.write_bytes(source if isinstance(source, bytes) else source.encode())
-        assert main(["import", str(file)]) == status
+        assert main(["config", "import", str(file)]) == status
         out, err = capsys.readouterr()
         if status:
             assert not out
-            return err.replace(str(file), "FILE").removeprefix("aisexec-amf: ").strip()
+            return err.replace(str(file), "FILE").removeprefix("aisctl: ").strip()
         target = tmp_path / "amf.conf"
         target.write_text(out)
         main_file = str(tmp_path / "corosync.conf")
@@ -381,10 +381,10 @@ def test_too_large_a_file_is_refused(run):
 
 def test_cluster_without_resources_gives_a_warning(run, tmp_path, capsys):
     assert "\nservice" not in run(cib(""))
-    assert main(["import", str(tmp_path / "source")]) == 0
+    assert main(["config", "import", str(tmp_path / "source")]) == 0
     assert "The input defines no service.\n" in capsys.readouterr().err
 
 
 def test_missing_file_is_reported(capsys):
-    assert main(["import", "/nowhere/cib.xml"]) == 1
-    assert capsys.readouterr().err == "aisexec-amf: /nowhere/cib.xml: No such file or directory\n"
+    assert main(["config", "import", "/nowhere/cib.xml"]) == 1
+    assert capsys.readouterr().err == "aisctl: /nowhere/cib.xml: No such file or directory\n"

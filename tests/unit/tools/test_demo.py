@@ -1,4 +1,4 @@
-"""The demo's checks detect violations, and the aisexec-kv replicas converge."""
+"""The demo's checks detect violations, and the replicas of its table converge."""
 
 from __future__ import annotations
 

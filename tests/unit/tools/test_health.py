@@ -15,8 +15,8 @@ from aisexec_ipc.status.health import (
     pack_page,
     read_pages,
 )
+from aisexec_tools.aisctl.main import main
 from aisexec_tools.common.health import HealthUnavailable, read_health
-from aisexec_tools.compat import state
 from libais.errors import AccessError, InvalidParamError, LibraryError, from_os_error
 
 pytestmark = pytest.mark.tier("test")
@@ -63,16 +63,12 @@ def test_pages_from_before_a_reload_are_discarded():
     assert read_pages(lambda skip: page("a", str(skip), 1)) is None
 
 
-@pytest.mark.parametrize("is_old", [False, True], ids=["1.4.0", "1.3.4"])
 @pytest.mark.parametrize(
     ("quorate", "code", "text"), [(True, 0, "is available"), (False, 1, "on this node (no quorum)")]
 )
-def test_durable_state_is_unavailable_without_quorum(monkeypatch, capsys, is_old, quorate, code, text):
+def test_durable_state_is_unavailable_without_quorum(monkeypatch, capsys, quorate, code, text):
     health = ClusterHealth("demo", "alpha", quorate, durable=durable_health("", "", quorate=quorate))
-    answer = failing(InvalidParamError("health")) if is_old else lambda services: health
-    keys, votes = SimpleNamespace(get_string=lambda key: ""), SimpleNamespace(getquorate=lambda: quorate)
-    monkeypatch.setattr("libais.amf_admin.Handle", lambda: nullcontext(SimpleNamespace(health=answer)))
-    monkeypatch.setattr("libais.cmap.Handle", lambda retry_for: nullcontext(keys))
-    monkeypatch.setattr("libais.quorum.Handle", lambda: nullcontext(votes))
-    assert state.main([]) == code
+    daemon = SimpleNamespace(health=lambda services: health)
+    monkeypatch.setattr("libais.amf_admin.Handle", lambda: nullcontext(daemon))
+    assert main(["state"]) == code
     assert text in capsys.readouterr().out

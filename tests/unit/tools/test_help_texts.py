@@ -10,26 +10,18 @@ from aisexec.config.amf import load
 from aisexec.options import HELP
 from aisexec_tools.aisctl import manual
 from aisexec_tools.aisctl.main import main
-from aisexec_tools.amf import command as amf
-from aisexec_tools.compat import lck, msg, state
 from aisexec_tools.demo import kv
 
 pytestmark = pytest.mark.tier("test")
 
 
 def test_example_table_says_so_and_names_the_real_store(monkeypatch, capsys):
-    monkeypatch.setattr(sys, "argv", ["aisexec-kv", "--help"])
+    monkeypatch.setattr(sys, "argv", ["kv.py", "--help"])
     with pytest.raises(SystemExit):
         kv.main()
     text = " ".join(capsys.readouterr().out.split())
     assert "example" in text
     assert "aisctl kv" in text
-
-
-@pytest.mark.parametrize("command", [amf, lck, msg, state], ids=lambda command: command.__name__)
-def test_examples_are_indented_under_a_heading(command):
-    parser = command.build_parser()
-    assert re.search(rf"\nexamples:\n(  {parser.prog}\b.*\n)+\n", parser.format_help())
 
 
 def test_no_help_of_aisctl_shows_a_range_as_a_formula():

@@ -13,7 +13,7 @@ from click.testing import CliRunner
 from aisexec.config.amf.grammar import parse
 from aisexec.config.problems import Problems
 from aisexec_tools.aisctl.importing import import_
-from aisexec_tools.amf.command import main
+from aisexec_tools.aisctl.main import main
 from aisexec_tools.importing import pacemaker_forms
 from aisexec_tools.importing.accounting import Element, Outcome, Verdict
 from aisexec_tools.importing.command import translate
@@ -398,10 +398,10 @@ def test_a_set_with_too_many_pairs_is_refused():
         translate(f"{UNITS}op_defaults {words}\n", "FILE")
 
 
-def test_both_commands_report_lines_and_exit_with_3(tmp_path, capsys):
+def test_command_reports_lines_and_exits_with_3(tmp_path, capsys):
     source, fence = tmp_path / "source", tmp_path / "fence.conf"
     source.write_text(f"{NODES}{UNITS}{FENCE} password=s3cret\ncolocation x 5: a b\n")
-    assert main(["import", str(source)]) == 3
+    assert main(["config", "import", str(source)]) == 3
     out, err = capsys.readouterr()
     assert f"{source}:8: not converted: rsc_colocation x: " in err
     assert "s3cret" not in out + err

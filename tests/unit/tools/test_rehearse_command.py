@@ -1,4 +1,4 @@
-"""The command aisexec-rehearse: input files, argument errors and exit status."""
+"""The command `aisctl rehearse`: input files, argument errors and exit status."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from aisexec_tools.sim.rehearsal.main import WorkerPool, main
+from aisexec_tools.aisctl.main import main
+from aisexec_tools.sim.rehearsal.main import WorkerPool
 from aisexec_tools.sim.rehearsal.options import FOUND, INCOMPLETE, USAGE
 
 pytestmark = pytest.mark.tier("test")
@@ -49,7 +50,7 @@ def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.tier("ci")
 def test_amf_conf_is_read_from_the_same_directory(file: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (file.parent / "amf.conf").write_text("service db {\n    run = /usr/bin/db\n}\n")
-    assert main(["-c", str(file), *QUICK, "--json"]) == FOUND
+    assert main(["rehearse", "-c", str(file), *QUICK, "--json"]) == FOUND
     actual = json.loads(capsys.readouterr().out)
     assert [service["name"] for service in actual["services"]] == ["db"]
     assert actual["runs"] <= actual["runs_wanted"]
@@ -62,7 +63,7 @@ def test_incomplete_run_says_so_and_claims_no_figures(
     monkeypatch.setattr(
         WorkerPool, "perform", lambda pool, tasks, word: perform(pool, tasks, word) if word == "start" else {}
     )
-    assert main(["-c", str(file), *QUICK]) == INCOMPLETE
+    assert main(["rehearse", "-c", str(file), *QUICK]) == INCOMPLETE
     text = capsys.readouterr().out
     assert "INCOMPLETE" in text
     assert "unknown" in text
@@ -74,7 +75,7 @@ def test_incomplete_run_says_so_and_claims_no_figures(
 def test_report_and_picture_are_produced_within_the_time_limit(
     file: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert main(["-c", "corosync.conf", *QUICK, "--picture", "worst.html"]) == FOUND
+    assert main(["rehearse", "-c", "corosync.conf", *QUICK, "--picture", "worst.html"]) == FOUND
     text = capsys.readouterr().out
     assert "There is no amf.conf" in text
     assert "app does not recover\n  when alpha dies" in text
@@ -95,7 +96,7 @@ def test_report_and_picture_are_produced_within_the_time_limit(
 def test_invalid_arguments_are_refused(
     file: Path, capsys: pytest.CaptureFixture[str], arguments: list[str], why: str
 ) -> None:
-    assert main(["-c", str(file), *arguments]) == USAGE
+    assert main(["rehearse", "-c", str(file), *arguments]) == USAGE
     assert why in capsys.readouterr().err
 
 
@@ -111,5 +112,5 @@ def test_configuration_errors_are_reported_with_line_numbers(
     file: Path, capsys: pytest.CaptureFixture[str], amf: bytes, why: str
 ) -> None:
     (file.parent / "amf.conf").write_bytes(amf)
-    assert main(["-c", str(file)]) == USAGE
+    assert main(["rehearse", "-c", str(file)]) == USAGE
     assert why in capsys.readouterr().err

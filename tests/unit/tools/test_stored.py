@@ -1,4 +1,4 @@
-"""aisexec-state on files: old backups stay readable, and bad ones are refused with a reason."""
+"""`aisctl state` on files: old backups stay readable, and bad ones are refused with a reason."""
 
 from __future__ import annotations
 
@@ -20,9 +20,10 @@ from aisexec.services.failover.amf.table.attributes import (
 )
 from aisexec_ipc.kv import REVISION_JUMP
 from aisexec_ipc.kv_codec import pack_entry
+from aisexec_tools.aisctl import state
+from aisexec_tools.aisctl.main import main
 from aisexec_tools.common import stored
 from aisexec_tools.common.stored import items, read_backup
-from aisexec_tools.compat import state
 from tests.harness.released import OLD_BACKUP
 
 pytestmark = pytest.mark.tier("test")
@@ -41,9 +42,9 @@ def test_the_first_format_is_readable() -> None:
 
 
 def test_list_and_show_print_the_backup(capsysbinary: pytest.CaptureFixture[bytes]) -> None:
-    assert state.main(["list", "--file", str(OLD_BACKUP)]) == 0
+    assert main(["state", "list", "--file", str(OLD_BACKUP)]) == 0
     assert b"checkpoint  2      320" in capsysbinary.readouterr().out
-    assert state.main(["show", "one", "a", "--file", str(OLD_BACKUP)]) == 0
+    assert main(["state", "show", "one", "a", "--file", str(OLD_BACKUP)]) == 0
     assert capsysbinary.readouterr().out == b"message 7 .........."
 
 
@@ -61,9 +62,9 @@ def test_a_bad_file_is_refused(
 ) -> None:
     path = tmp_path / "backup"
     path.write_bytes(content)
-    assert state.main(["list", "--file", str(path)]) == 1
+    assert main(["state", "list", "--file", str(path)]) == 1
     assert expected in capsys.readouterr().err
-    assert state.main(["list", "--file", str(tmp_path / "none")]) == 1
+    assert main(["state", "list", "--file", str(tmp_path / "none")]) == 1
     assert "No such file" in capsys.readouterr().err
 
 
@@ -74,16 +75,16 @@ def test_stale_node_warns_and_never_overwrites_a_backup_with_an_empty_one(tmp_pa
     monkeypatch.setattr(stored, "state_directory", lambda: str(tmp_path))
     monkeypatch.setattr(state, "query_daemon", lambda: stored.DaemonStatus(stale_because="has no quorum"))
     (tmp_path / stored.LOCK_NUMBERS).write_bytes(b"1")
-    assert state.main(["backup", str(backup)]) == 1
+    assert main(["state", "backup", "--yes", str(backup)]) == 1
     assert "has no durable state and has no quorum" in capsys.readouterr().err
     assert backup.read_bytes() == b"of yesterday"
 
-    assert state.main(["restore", str(OLD_BACKUP)]) == 0
-    assert state.main(["backup", str(backup)]) == 0
+    assert main(["state", "restore", "--yes", str(OLD_BACKUP)]) == 0
+    assert main(["state", "backup", "--yes", str(backup)]) == 0
     assert "may be stale: this node has no quorum" in capsys.readouterr().err
 
     monkeypatch.setattr(state, "query_daemon", lambda: stored.DaemonStatus(is_catching_up=True))
-    assert state.main(["backup", str(backup)]) == 1
+    assert main(["state", "backup", "--yes", str(backup)]) == 1
     assert "still catching up" in capsys.readouterr().err
 
 
@@ -102,11 +103,11 @@ def backup_with_a_store(path, head=None):
 def test_the_store_is_listed_and_shown(tmp_path, capsysbinary):
     file = backup_with_a_store(tmp_path / "backup")
     assert stored.summary(items(read_backup(file))) == "1 checkpoints, 1 queues and 1 keys"
-    assert state.main(["list", "--file", file]) == 0
+    assert main(["state", "list", "--file", file]) == 0
     assert capsysbinary.readouterr().out.splitlines()[-1].split() == [b"kv", b"store", b"1", b"4"]
-    assert state.main(["show", "kv", "--file", file]) == 0
+    assert main(["state", "show", "kv", "--file", file]) == 0
     assert capsysbinary.readouterr().out.split()[-3:] == [rb"a\x1b\udcff", b"4", rb"\x00one"]
-    assert state.main(["show", "kv", "a\x1b\udcff", "--file", file]) == 0
+    assert main(["state", "show", "kv", "a\x1b\udcff", "--file", file]) == 0
     assert capsysbinary.readouterr().out == b"\0one"
 
 
@@ -145,7 +146,7 @@ def test_an_unreadable_store_is_not_restored(tmp_path, monkeypatch, capsys, head
     file = backup_with_a_store(tmp_path / "backup", head)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(stored, "state_directory", lambda: str(tmp_path))
-    assert state.main(["restore", file]) == 1
+    assert main(["state", "restore", "--yes", file]) == 1
     assert "lacks a readable key-value store" in capsys.readouterr().err
     assert [one.name for one in tmp_path.iterdir()] == ["backup"]
 
@@ -185,5 +186,5 @@ def test_restore_warns_that_the_leader_key_is_outdated(tmp_path, monkeypatch, ca
     monkeypatch.setenv("COROSYNC_MAIN_CONFIG_FILE", str(tmp_path / "corosync.conf"))
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(stored, "state_directory", lambda: str(tmp_path))
-    assert state.main(["restore", backup_with_a_store(tmp_path / "backup")]) == 0
+    assert main(["state", "restore", "--yes", backup_with_a_store(tmp_path / "backup")]) == 0
     assert ("Patroni after a restore" in capsys.readouterr().out) == bool(section)

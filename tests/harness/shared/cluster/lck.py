@@ -1,21 +1,19 @@
-"""Connects to the lock service of a real node, and runs aisexec-lck there."""
+"""Connects to the lock service of a real node, and runs `aisctl lock` there."""
 
 from __future__ import annotations
 
 import subprocess
-import sys
 from collections.abc import Callable
-from pathlib import Path
 
 from aisexec.config.types.lease_length import lease_length
 from libais import lck
+from tests.harness.forking import AISCTL
 from tests.harness.inside import bound_to, inside
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.wait import wait_until
 
 LEASE = lease_length(1.0, 1.2)
 PROVIDER = {"provider": "corosync_votequorum"}
-COMMAND = Path(sys.executable).with_name("aisexec-lck")
 
 
 def wait_for(condition: Callable[[], bool]) -> None:
@@ -33,7 +31,7 @@ def waits(handle: lck.Handle) -> bool:
 
 def run(node: Node, *arguments: str) -> subprocess.Popen[str]:
     return subprocess.Popen(
-        ["ip", "netns", "exec", node.host.name, str(COMMAND), *arguments],
+        ["ip", "netns", "exec", node.host.name, AISCTL, "lock", *arguments],
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,

@@ -20,6 +20,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
 from tests.harness.node import ROOT, Node
+from tests.harness.shared.cluster.aisctl import aisctl
 from tests.harness.shared.cluster.web_cluster import TIMEOUT, VIRTUAL
 from tests.harness.wait import wait_until
 
@@ -104,8 +105,7 @@ class Replicas:
     def can_take_over(self) -> bool:
         """Return true if the status shows a standby that is synchronised with the primary."""
         node = next(iter(self.cluster.nodes.values()))
-        command = [sys.executable, "-m", "aisexec_tools.amf.command"]
-        shown, _ = node.popen(command).communicate(timeout=TIMEOUT)
+        shown = aisctl(node, "service show db", None)
         standbys = [line for line in shown.splitlines() if re.search(r"\d +standby ", line)]
         return any("cannot take over" not in line for line in standbys)
 
@@ -207,12 +207,9 @@ class Pair(Replicas):
         wait_until(lambda: not self.writer.lost(), TIMEOUT, self.logs)
 
 
-def amf(node: Node, *words: str) -> str:
-    """Return the output of aisexec-amf."""
-    shown, _ = node.popen([sys.executable, "-m", "aisexec_tools.amf.command", *words]).communicate(
-        timeout=2 * TIMEOUT
-    )
-    return str(shown)
+def service(node: Node, words: str) -> str:
+    """Return the output of `aisctl service`, which is empty while the daemon cannot answer."""
+    return aisctl(node, f"service {words}", None)
 
 
 def primary_of(cluster: Cluster) -> Node:
