@@ -1,13 +1,13 @@
-"""The supervisor between `aisexec-lck run` and its command. It ensures that no process outlives the lock.
+"""The supervisor between `aisctl lock run` and its command. It ensures that no process outlives the lock.
 
 Its arguments are three file descriptors and a process group id:
-* a socket to `aisexec-lck`;
+* a socket to `aisctl`;
 * the lock's connection to the executive;
 * a file with the command's arguments;
-* the process group of `aisexec-lck`, which the command joins.
+* the process group of `aisctl`, which the command joins.
 
 The supervisor is a subreaper, which needs no privilege. It inherits every orphan below the command, in any
-session or cgroup, so once it has no children, nothing is left. If it is killed, `aisexec-lck` inherits those
+session or cgroup, so once it has no children, nothing is left. If it is killed, `aisctl` inherits those
 processes and kills them. The supervisor keeps the lock's connection open, so the executive does not grant the
 lock to another client until all processes have exited.
 """
@@ -41,16 +41,16 @@ STOP_TIMEOUT: Final = 0.5
 BACKGROUND_TIMEOUT: Final = 5.0
 """Seconds that background processes, such as `tee` or `mail`, may run on after the command has exited."""
 READ_TIMEOUT: Final = 0.25
-"""Seconds within which `aisexec-lck` must read an event on the lock's connection, or it counts as hung."""
+"""Seconds within which `aisctl` must read an event on the lock's connection, or it counts as hung."""
 END: Final = 0
 """Sent to the supervisor instead of a signal number to make it stop all processes."""
 
 MESSAGE_MAX: Final = 4096
-"""The size limit in bytes for messages between the supervisor and `aisexec-lck`."""
+"""The size limit in bytes for messages between the supervisor and `aisctl`."""
 
 
 class ReportKind(IntEnum):
-    """The first byte of a report from the supervisor to `aisexec-lck`. Text follows it."""
+    """The first byte of a report from the supervisor to `aisctl`. Text follows it."""
 
     FAILED = 1
     """The command could not be executed. The text is the errno."""
@@ -90,7 +90,7 @@ class Foreground:
                 self._report(ReportKind.FAILED, error.decode())
 
     def _report(self, news: ReportKind, text: object) -> None:
-        with suppress(OSError):  # aisexec-lck has exited; the event loop will notice
+        with suppress(OSError):  # aisctl has exited; the event loop will notice
             self._channel.send(bytes([news]) + str(text).encode()[:MESSAGE_MAX])
 
     def reap(self) -> None:
@@ -108,7 +108,7 @@ class Foreground:
             self._loop.call_later(BACKGROUND_TIMEOUT, self.stop_all)
 
     def _on_request(self) -> None:
-        """Forward signals from `aisexec-lck` to the command. Stop everything on END or disconnection."""
+        """Forward signals from `aisctl` to the command. Stop everything on END or disconnection."""
         try:
             numbers = self._channel.recv(MESSAGE_MAX)
         except OSError:
@@ -123,7 +123,7 @@ class Foreground:
                 os.kill(self._pid, number)  # it is not reaped yet, so the pid is still its own
 
     def _on_lock_event(self) -> None:
-        """Give `aisexec-lck` a deadline to read the event or hang-up on the lock's connection."""
+        """Give `aisctl` a deadline to read the event or hang-up on the lock's connection."""
         self._loop.forget(self._lock)
         self._loop.call_later(READ_TIMEOUT, self._check_event_was_read)
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+# The name and the attributes must never change, or nodes of another version could not share the checkpoint.
 NAME: Final = "aisexec-lck"
-
-# The attributes must never change, or nodes of another version could not open the checkpoint.
 JOBS_MAX: Final = 16384
 RECORD_BYTES_MAX: Final = 64
 ID_BYTES_MAX: Final = 32

@@ -173,7 +173,13 @@ def test_modified_files_survive_reinstall_and_uninstall(place: Place) -> None:
     options.write_text('AISEXEC_OPTIONS="-p"\n')
     rotation = place.directory / "etc/logrotate.d/corosync"
     rotation.write_text("# none\n")
+    # An earlier release had one more command.
+    link, page = place.prefix / "sbin/aisexec-old", place.prefix / "share/man/man8/aisexec-old.8"
+    link.symlink_to("../lib/aisexec/bin/aisexec-old")
+    link.touch()
+    page.touch()
     place.install()
+    assert (link.is_symlink(), page.exists()) == (False, False)
     assert options.read_text() == 'AISEXEC_OPTIONS="-p"\n'
     assert rotation.read_text() == "# none\n"
     place.run("aisexec", "-v")

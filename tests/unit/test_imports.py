@@ -492,12 +492,6 @@ def test_state_keys_keeps_its_released_functions() -> None:
     assert not hasattr(keys, "misspelt")
 
 
-@pytest.mark.parametrize("kept", [*ALIASES, "aisexec_tools.compat"])
-def test_the_product_does_not_import_what_is_kept_for_compatibility(kept: str) -> None:
-    others = SOURCES.keys() - modules_in(kept)
-    assert not [module for module in others if any(within(name, {kept}) for name in imported(module))]
-
-
 def test_every_offender_is_reported() -> None:
     found = offenders(["aisexec.main", "aisexec.start"], lambda name: name == "os")
     assert found.splitlines() == ["aisexec.main imports os", "aisexec.start imports os"]

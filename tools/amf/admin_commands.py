@@ -1,11 +1,9 @@
-"""The administrative commands, and how to detect that one has completed."""
+"""The timeouts of administrative commands, and how to detect that one has completed."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping, Sequence
-from types import MappingProxyType
-from typing import NamedTuple
+from collections.abc import Callable, Sequence
 
 from aisexec_tools.amf.deadline import Deadline, DefaultTimeout
 from libais.amf_admin import Admin, Entity, Handle, HaState, Operation, Operational, Presence, Row
@@ -24,47 +22,6 @@ POLLED_ROWS_PER_SECOND = 10_000
 """A long status is polled less often, because listing it delays the work that the command waits for."""
 POLL_INTERVAL = 0.1
 """Seconds between checks whether an administrative command has completed."""
-
-
-class AdminCommand(NamedTuple):
-    """A subcommand that sends an administrative operation."""
-
-    operation: Operation
-    text: str
-    entity: bool = True
-    node: bool = False
-    """True if the subcommand takes an optional target node."""
-    switch: bool = False
-
-
-ADMIN_COMMANDS: Mapping[str, AdminCommand] = MappingProxyType(
-    {
-        "move": AdminCommand(Operation.SI_SWAP, "move a service to another node", node=True),
-        "promote": AdminCommand(
-            Operation.PROMOTE_WITH_DATA_LOSS, "promote a replica that may lack acknowledged writes", node=True
-        ),
-        "restart": AdminCommand(Operation.RESTART, "restart a service on its current node"),
-        "repaired": AdminCommand(
-            Operation.REPAIRED, "clear a failure, so that the entity can run services again"
-        ),
-        "lock": AdminCommand(Operation.LOCK, "remove an entity's assignments and give it no new ones"),
-        "unlock": AdminCommand(Operation.UNLOCK, "allow assignments again after lock or shutdown"),
-        "shutdown": AdminCommand(Operation.SHUTDOWN, "like lock, but let the current work finish first"),
-        "lock-in": AdminCommand(Operation.LOCK_INSTANTIATION, "after lock: also stop the entity's processes"),
-        "unlock-in": AdminCommand(
-            Operation.UNLOCK_INSTANTIATION, "undo lock-in: allow the processes to start again"
-        ),
-        "gone": AdminCommand(
-            Operation.GONE, "confirm that a lost node is powered off, so that its services can fail over"
-        ),
-        "maintenance": AdminCommand(
-            Operation.MAINTENANCE_ON,
-            "turn maintenance mode on or off; while it is on, nothing is started, stopped or moved",
-            entity=False,
-            switch=True,
-        ),
-    }
-)
 
 STATES = {
     Operation.UNLOCK: Admin.UNLOCKED,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import os
 import struct
 import sys
@@ -43,13 +42,6 @@ from aisexec_ipc.layouts.msg import parts_of
 from aisexec_tools.common.tables import print_table, shown
 from libais._common.sa_types import decode
 from libais.errors import CsException
-
-COMMANDS: Final = {
-    "list": "list the durable checkpoints, queues and the key-value store on this node",
-    "show": "show one checkpoint or queue or the store kv, or print the raw data of one section or key",
-    "backup": "write this node's durable state to a file; the cluster may keep running",
-    "restore": "restore a backup on this node, which must be stopped and have no durable state",
-}
 
 SMALL_FILES: Final = (ATTRIBUTES_FILE, ADMIN_STATE_FILE, LOCK_NUMBERS)
 """Other files of the state directory that a backup includes, under keys that start with FILE_PREFIX."""
@@ -97,19 +89,6 @@ class Item(NamedTuple):
     parts: list[Part]
 
 
-def add_commands(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Add these subcommands to the parser of aisexec-state."""
-    for name, text in COMMANDS.items():
-        command = commands.add_parser(name, help=text, description=text)
-        if name == "show":
-            command.add_argument("name", metavar="NAME")
-            command.add_argument("section", metavar="SECTION", nargs="?")
-        if name in ("list", "show"):
-            command.add_argument("--file", metavar="FILE", help="read this backup, not the node's state")
-        else:
-            command.add_argument("file", metavar="FILE")
-
-
 class DaemonStatus(NamedTuple):
     """The conditions, reported by a running daemon, that make this node a poor source for a backup."""
 
@@ -127,23 +106,6 @@ def reporting_failures() -> Iterator[None]:
         yield
     except (StateError, LockError) as error:
         raise Failure(error.text) from None
-
-
-def run(parsed: argparse.Namespace, query_daemon: Callable[[], DaemonStatus]) -> None:
-    """Run a subcommand of aisexec-state. Raises Failure."""
-    with reporting_failures():
-        if parsed.action == "backup":
-            print(backup_summary(parsed.file, backup(parsed.file, query_daemon, _warn)))
-        elif parsed.action == "restore":
-            print(restore_summary(restore(parsed.file)))
-        elif parsed.action == "show":
-            show(items(read(parsed.file)), parsed.name, parsed.section)
-        else:
-            list_items(items(read(parsed.file)))
-
-
-def _warn(text: str) -> None:
-    print(f"aisexec-state: {text}", file=sys.stderr)
 
 
 # Reading stored state.

@@ -1,6 +1,6 @@
 """A key-value table replicated over CPG: an example of state machine replication in one file.
 
-    aisexec-kv [--rate N] [GROUP]
+    python -m aisexec_tools.demo.kv [--rate N] [GROUP]
 
 It reads one command per line from standard input: `set KEY VALUE`, `get KEY`, `dump`, `rate N`, `quit`. It
 writes one JSON event per line to standard output: {"event": "view", ...}.
@@ -31,7 +31,7 @@ from libais.errors import CsException, TryAgainError
 Message = dict[str, Any]
 """A JSON object whose `kind` is "update", "have" or "state"."""
 
-GROUP = "aisexec-kv"
+GROUP = "demo-table"
 CONNECT_TIMEOUT = 20.0
 """Seconds to wait for a daemon that is starting."""
 RESEND_PAUSE = 0.01
@@ -327,9 +327,9 @@ class Program:
 
 
 def main() -> int:
-    """Run the command `aisexec-kv`."""
+    """Run the program, and return its exit status."""
     description = "An example program: a table replicated over CPG. For the cluster's store, use aisctl kv."
-    parser = argparse.ArgumentParser("aisexec-kv", description=description)
+    parser = argparse.ArgumentParser("python -m aisexec_tools.demo.kv", description=description)
     parser.add_argument("--rate", type=float, default=0.0, help="updates to generate per second (default: 0)")
     parser.add_argument("group", nargs="?", default=GROUP, help=f"CPG group to join (default: {GROUP})")
     arguments = parser.parse_args()
@@ -339,7 +339,7 @@ def main() -> int:
             handle.retry_for = 0.0
             Program(handle, arguments.group, arguments.rate).run()
     except CsException as error:
-        print(f"aisexec-kv: {error}", file=sys.stderr)
+        print(f"{parser.prog}: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
         return 130

@@ -1,4 +1,4 @@
-"""One node of the demo: its daemon, its aisexec-kv client, and their output so far."""
+"""One node of the demo: its daemon, its client of the replicated table, and their output so far."""
 
 from __future__ import annotations
 

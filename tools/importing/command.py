@@ -72,15 +72,3 @@ _SUMMARIES: Final = {
     Verdict.DIFFERENT: "The import is complete, with differences.",
     Verdict.PARTIAL: "The import is incomplete.",
 }
-
-
-def main(path: str) -> int:
-    """Run `aisexec-amf import`: print the amf.conf and the report, and return the exit status."""
-    try:
-        result = convert(path)
-    except ConversionError as error:
-        print(f"aisexec-amf: {error}", file=sys.stderr)
-        return 1
-    print_amf(result)
-    print("\n".join(report(result)), file=sys.stderr)
-    return result.exit_status

@@ -69,17 +69,6 @@ def test_advice_names_only_commands_that_exist():
     assert not wrong
 
 
-def test_the_manual_teaches_the_old_commands_only_as_such():
-    users = [page for page in PAGES if page.parent.name in ("operating", "programming", "reference")] + [
-        ROOT / "README.md"
-    ]
-    teaching = {
-        page.name for page in users if re.search(r"aisexec-(amf|lck|msg|state|rehearse)", page.read_text())
-    }
-    # commands.md lists every manual page, and says that aisctl replaces these.
-    assert teaching <= {"aisctl.md", "commands.md", "upgrading.md"}
-
-
 def test_status_imports_neither_the_configuration_nor_rich():
     code = "import sys, aisexec_tools.aisctl.main, aisexec_tools.aisctl.status; print(*sys.modules)"
     loaded = subprocess.run(

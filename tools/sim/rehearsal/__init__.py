@@ -1,4 +1,4 @@
-"""`aisexec-rehearse` simulates failures on a user's corosync.conf and amf.conf.
+"""`aisctl rehearse` simulates failures on a user's corosync.conf and amf.conf.
 
 files, model         the two files as text, and the cluster that they describe
 fixture, software    that cluster in the simulator, with programs that take time to start and stop

@@ -1,8 +1,7 @@
-"""The command `aisexec-rehearse`: it reads the files, runs worker processes and enforces the time limit."""
+"""The work of `aisctl rehearse`: it reads the files, runs worker processes and enforces the time limit."""
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import sys
@@ -23,7 +22,7 @@ from aisexec_tools.sim.main import begin_worker, interrupts_blocked
 from aisexec_tools.sim.rehearsal.arguments import durations, switches
 from aisexec_tools.sim.rehearsal.files import DUMMY_AMF, File, Files
 from aisexec_tools.sim.rehearsal.model import read
-from aisexec_tools.sim.rehearsal.options import FOUND, INCOMPLETE, INTERRUPTED, OK, USAGE, build_parser
+from aisexec_tools.sim.rehearsal.options import FOUND, INCOMPLETE, OK, Options
 from aisexec_tools.sim.rehearsal.rehearsal import Rehearsal, Results, Task
 from aisexec_tools.sim.rehearsal.report import data, report
 from aisexec_tools.sim.rehearsal.scenario import Outcome, Run, Scenario, Setting, perform
@@ -41,41 +40,24 @@ class UsageError(Exception):
     """The command cannot run; the message says why."""
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    arguments = build_parser().parse_args(argv)
-    try:
-        return rehearse(arguments)
-    except UsageError as error:
-        print(str(error).rstrip("\n"), file=sys.stderr)
-        return USAGE
-    except KeyboardInterrupt:
-        print("\naisexec-rehearse: interrupted", file=sys.stderr)
-        return INTERRUPTED
-    except BrokenPipeError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return FOUND
-
-
-def rehearse(arguments: argparse.Namespace) -> int:
-    """Rehearse with the options of build_parser(), and return the exit status. Raise UsageError."""
+def rehearse(arguments: Options) -> int:
+    """Rehearse, print the report, and return the exit status. Raise UsageError."""
     for name in filter(None, (arguments.picture, arguments.trace)):
         if name != "-" and not Path(name).absolute().parent.is_dir():
-            raise UsageError(f"aisexec-rehearse: {name}: no such directory")
+            raise UsageError(f"{name}: no such directory")
     if arguments.picture and Path(arguments.picture).suffix not in (".svg", ".html"):
-        raise UsageError(
-            f"aisexec-rehearse: --picture {arguments.picture}: the name must end in .svg or .html"
-        )
+        raise UsageError(f"--picture {arguments.picture}: the name must end in .svg or .html")
     files = _files(arguments)
     loaded, model = read(files)
     if model is None:
         raise UsageError(check_report(loaded))
     if not model.simulated:
-        raise UsageError(f"aisexec-rehearse: {files.amf.name} has no service that can be rehearsed")
+        raise UsageError(f"{files.amf.name} has no service that can be rehearsed")
     try:
         together = switches(arguments.together, model)
         setting = Setting(files, durations(arguments.takes, model), arguments.watchdog)
     except ValueError as error:
-        raise UsageError(f"aisexec-rehearse: {error}") from None
+        raise UsageError(str(error)) from None
     with closing(
         WorkerPool(arguments.jobs or len(os.sched_getaffinity(0)), arguments.seconds, sys.stderr)
     ) as pool:
@@ -88,7 +70,7 @@ def rehearse(arguments: argparse.Namespace) -> int:
     return INCOMPLETE if results.runs < results.wanted else OK
 
 
-def _files(arguments: argparse.Namespace) -> Files:
+def _files(arguments: Options) -> Files:
     main_file = config_path(arguments.config)
     amf = arguments.amf or amf_path(main_file)
     amf = amf.removeprefix("./") if amf else ""
@@ -104,7 +86,7 @@ def _read(name: str, write: str) -> File:
         raise UsageError(f"{name}: can't read file: {reason}; {advice_for(error, write)}") from None
 
 
-def _show(arguments: argparse.Namespace, setting: Setting, results: Results) -> None:
+def _show(arguments: Options, setting: Setting, results: Results) -> None:
     """Write the picture and the trace of the worst case, if they were requested."""
     worst = next((finding.scenarios[0] for finding in results.findings), None)
     worst = worst or next(
@@ -126,7 +108,7 @@ def _show(arguments: argparse.Namespace, setting: Setting, results: Results) -> 
             try:
                 Path(name).write_text(text, "utf-8", "backslashreplace")
             except OSError as error:
-                raise UsageError(f"aisexec-rehearse: {name}: {error.strerror}") from None
+                raise UsageError(f"{name}: {error.strerror}") from None
 
 
 class WorkerPool:
@@ -177,7 +159,7 @@ class WorkerPool:
                 for future in as_completed(waiting, max(0.1, until - time.monotonic())):
                     yield waiting[future], future.result()
         except BrokenProcessPool:
-            raise UsageError("aisexec-rehearse: a worker process was killed (out of memory?)") from None
+            raise UsageError("a worker process was killed (out of memory?)") from None
         finally:
             for future in waiting:
                 future.cancel()
@@ -191,7 +173,3 @@ class WorkerPool:
         time_left = f", {left:.0f} s at most" if left < float("inf") else ""
         self._stream.write(f"\r[{bar}] {word}: {done} of {wanted}{time_left}\033[K")
         self._stream.flush()
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from typing import Any, Protocol, cast
 
+from aisexec_ipc import cron_record
 from aisexec_ipc.layouts.lck import LckStatus
 from aisexec_tools.sim.cluster.history import Incarnation
 from aisexec_tools.sim.programs.program import Program, Recorder
@@ -61,7 +62,7 @@ def _run(locker: Locker, notes: CkptProgram, minute: int) -> Calls:
         Job("report", "/bin/report", 60.0 * minute + locker.incarnation[0] % 10),
         locker.incarnation[0],
     )
-    notes.want_open("aisexec-lck", FOREVER)
+    notes.want_open(cron_record.NAME, FOREVER)
     yield
     if (yield from _is_done(job, notes, nodeid)):
         return False

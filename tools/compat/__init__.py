@@ -1,1 +1,0 @@
-"""The commands that `aisctl` has superseded. They keep their options and output."""
