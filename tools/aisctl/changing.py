@@ -19,7 +19,7 @@ from aisexec.config.model import Effective
 from aisexec.config.secrets import without_secrets
 from aisexec.config.types.findings import Finding, Findings
 from aisexec.config.types.hazards import touched_services
-from aisexec.config.types.options import COROSYNC_CONF, FILE_NAMES, ExecutiveOptions
+from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF, FILE_NAMES, ExecutiveOptions
 from aisexec.services.configuration.distribution.messages import Change, File, Outcome, Result, State
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.files_client import Files
@@ -211,16 +211,17 @@ def checked_here(
     loaded, _, config = read_configuration(main_file, thoroughly=True, replaced=texts, strict=strict)
     if config is not None:
         _refuse_hazards(loaded, config, main_file, in_use)
-        config = None if loaded.errors else config
+    elif allow_missing and list(texts) == [AMF_CONF]:
+        _excuse_other_machine(loaded)
     errors, warnings = _findings(loaded, main_file, sources)
     for warning in warnings:
         output.warn(unlabelled(warning))
     document = {
-        "result": "refused" if config is None else "valid",
+        "result": "refused" if errors else "valid",
         "files": list(loaded.texts),
         "nodes": [_node_document(os.uname().nodename, errors, warnings, ())],
     }
-    if config is None:
+    if errors:
         lines = ["the check has failed on this node", *map(str, errors)]
         if any(error.hazard and error.hazard.uuid for error in loaded.errors):
             lines.append("Only a check on all nodes can show that they have different file systems.")
@@ -228,6 +229,15 @@ def checked_here(
     if COROSYNC_CONF in (texts or FILE_NAMES):
         _refuse_shared_plugs(loaded)
     return document
+
+
+def _excuse_other_machine(loaded: Loaded) -> None:
+    """Make warnings of corosync.conf's errors if this machine cannot find itself among the nodes."""
+    if any(error.may_pass and error.where.file == loaded.path for error in loaded.errors):
+        loaded.problems.found = [
+            replace(problem, warning=True) if problem.where.file == loaded.path else problem
+            for problem in loaded.problems.found
+        ]
 
 
 def _refuse_hazards(

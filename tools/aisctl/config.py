@@ -108,7 +108,8 @@ def check(paths: tuple[str, ...], allow_missing: bool, local: bool, in_use: bool
     """Check an amf.conf, a corosync.conf or both on every running node. Nothing is changed.
 
     Without FILE, this checks the installed files of this node. If the other nodes cannot be asked, for
-    example because the daemon is not running, it says so and checks on this node only.
+    example because the daemon is not running, it says so and checks on this node only. With
+    --allow-missing, a machine that is not a node can check an amf.conf against a copy of corosync.conf.
 
     `config diff` and `config apply` run the same checks. This command also names the services that no fence
     device or watchdog protects, and the settings that restrict a takeover.

@@ -186,11 +186,12 @@ def test_unknown_command_exits_with_64():
     assert main(["service", "mvoe", "web"]) == 64
 
 
-def test_check_validates_a_file_against_the_nodelist(tmp_path, monkeypatch, capsys):
+@pytest.mark.parametrize("address", ["127.0.0.1", "192.0.2.1"], ids=["on a node", "elsewhere"])
+def test_check_validates_a_file_against_the_nodelist(tmp_path, monkeypatch, capsys, address):
     main_file = tmp_path / "corosync.conf"
     main_file.write_text(
         "totem {\n version: 2\n transport: udpu\n}\n"
-        "nodelist {\n node {\n  ring0_addr: 127.0.0.1\n  nodeid: 1\n  name: alpha\n }\n}\n"
+        f"nodelist {{\n node {{\n  ring0_addr: {address}\n  nodeid: 1\n  name: alpha\n }}\n}}\n"
     )
     monkeypatch.setattr("aisexec_tools.aisctl.config.Files", MagicMock(side_effect=LibraryError("no daemon")))
     monkeypatch.setenv("COROSYNC_MAIN_CONFIG_FILE", str(main_file))
@@ -202,6 +203,7 @@ def test_check_validates_a_file_against_the_nodelist(tmp_path, monkeypatch, caps
     new.write_text("service web {\n run = true\n nodes = alpha\n}\n")
     assert main(check) == 0
     assert capsys.readouterr().out.startswith("Valid on this node.")
+    assert main(["config", "check", "--local", str(new)]) == (0 if address == "127.0.0.1" else 1)
     main_file.unlink()
     assert main(check) == 1
 
