@@ -67,18 +67,18 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec_tools.common.tables",
     },
     # These commands read the fence devices as the daemon does, even when no daemon runs.
-    "aisexec_tools.amf.fence_commands": {
-        "aisexec.config", "aisexec.services.fencing.fence_topology", "libais", "aisexec_tools.amf",
+    "aisexec_tools.common.amf.fence_commands": {
+        "aisexec.config", "aisexec.services.fencing.fence_topology", "libais", "aisexec_tools.common.amf",
     },
     # It prints a command's progress while the call waits.
-    "aisexec_tools.amf.catch_up": {
-        "aisexec_ipc.status", "aisexec_ipc.waiting", "libais", "aisexec_tools.amf", "aisexec_tools.common",
+    "aisexec_tools.common.amf.catch_up": {
+        "aisexec_ipc.status", "aisexec_ipc.waiting", "libais", "aisexec_tools.common",
     },
     # This command runs the alerts as the daemon does.
     "aisexec_tools.aisctl.alert": {
         "aisexec.config", "aisexec.services", "aisexec_guard", "libais", "aisexec_tools.aisctl",
     },
-    "aisexec_tools.amf.fence_test": {
+    "aisexec_tools.common.amf.fence_test": {
         "aisexec.services.fencing.fence_agents",
         "aisexec.services.fencing.fence_topology",
         "aisexec.services.base.programs",
@@ -123,7 +123,7 @@ MAY_IMPORT: dict[str, set[str]] = {
             "aisexec.services.configuration.distribution.limits",
             "aisexec.services.configuration.distribution.messages",
             "aisexec.config.types.options", "aisexec_ipc.layouts", "libais", "aisexec_tools.aisctl",
-            "aisexec_tools.amf.fence_commands",  # to test the fence devices that they change
+            "aisexec_tools.common.amf.fence_commands",  # to test the fence devices that they change
         }
         for name in ("changing", "config", "files_client", "init", "membership", "new_nodes", "scripts")
     },

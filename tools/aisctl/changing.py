@@ -309,7 +309,7 @@ def with_fence_test(proposal: Proposal, document: dict[str, Any], text: str) -> 
     """Test the fence devices that an applied change has altered, and add that to its result."""
     if COROSYNC_CONF not in proposal.texts:
         return document, text
-    from aisexec_tools.amf import fence_commands
+    from aisexec_tools.common.amf import fence_commands
 
     old, new = (
         read_configuration(proposal.state.path, thoroughly=False, replaced=texts)[0].values

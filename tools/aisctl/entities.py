@@ -18,7 +18,7 @@ from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.moves import MoveWatch
 from aisexec_tools.aisctl.output import CommandError, F
 from aisexec_tools.aisctl.ranges import Seconds
-from aisexec_tools.amf.admin_commands import (
+from aisexec_tools.common.amf.admin_commands import (
     AWAITED_IF_REPEATED,
     COMMAND_TIMEOUT,
     CONNECT_TIMEOUT,
@@ -26,8 +26,8 @@ from aisexec_tools.amf.admin_commands import (
     places_of,
     wait_for,
 )
-from aisexec_tools.amf.catch_up import lifted_lock, order
-from aisexec_tools.amf.deadline import Deadline, DefaultTimeout
+from aisexec_tools.common.amf.catch_up import lifted_lock, order
+from aisexec_tools.common.amf.deadline import Deadline, DefaultTimeout
 from aisexec_tools.common.health import NodeHealth, read_health
 from libais import amf_admin
 from libais.amf_admin import Admin, Entity, HaState, Operation, RefusedError, Row

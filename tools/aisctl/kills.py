@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.output import CommandError
-from aisexec_tools.amf.kills import Kills
+from aisexec_tools.common.amf.kills import Kills
 from libais.amf_admin import Handle
 
 

@@ -6,9 +6,9 @@ from collections.abc import Sequence, Set
 from typing import Final
 
 from aisexec_tools.aisctl.output import CommandError
-from aisexec_tools.amf.admin_commands import named, places_of
-from aisexec_tools.amf.catch_up import abandoned_move
-from aisexec_tools.amf.status import ABSENT_NOTE
+from aisexec_tools.common.amf.admin_commands import named, places_of
+from aisexec_tools.common.amf.catch_up import abandoned_move
+from aisexec_tools.common.amf.status import ABSENT_NOTE
 from libais.amf_admin import Entity, Handle, HaState, Presence, Row
 from libais.errors import TryAgainError
 

@@ -34,7 +34,7 @@ from aisexec_tools.aisctl.rolling import rolling_command
 from aisexec_tools.aisctl.rolling_standby import move_in_batches
 from aisexec_tools.aisctl.status import node_lines, print_lines
 from aisexec_tools.aisctl.unmounts import naming_unmounts
-from aisexec_tools.amf.admin_commands import FENCE_TIMEOUT, also_awaited
+from aisexec_tools.common.amf.admin_commands import FENCE_TIMEOUT, also_awaited
 from aisexec_tools.common.health import (
     HealthUnavailable,
     NodeState,
@@ -229,7 +229,7 @@ def fence(node: str, timeout: float) -> None:
             fence: fence_ipmilan username=admin password_script=/etc/corosync/ipmi
         }
     """
-    from aisexec_tools.amf import fence_commands
+    from aisexec_tools.common.amf import fence_commands
 
     name = find_node(node).name
     output.confirm(f"{name} will be switched off without a shutdown, and loses unsaved data. Fence it?")
@@ -253,7 +253,7 @@ def fence_test(node: str | None) -> None:
 
     The exit status is 1 if a device fails or reports a member as off, or if the named node has no device.
     """
-    from aisexec_tools.amf import fence_commands
+    from aisexec_tools.common.amf import fence_commands
 
     tests, problem = fence_commands.fence_test(node)
     document = {"tests": [test.as_json() for test in tests]}

@@ -9,9 +9,9 @@ from contextlib import suppress
 from aisexec_ipc.status.rolling import Follower, RestartPlan, UnitProgress
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.output import CommandError
-from aisexec_tools.amf.admin_commands import POLL_INTERVAL
-from aisexec_tools.amf.catch_up import order
-from aisexec_tools.amf.deadline import Deadline
+from aisexec_tools.common.amf.admin_commands import POLL_INTERVAL
+from aisexec_tools.common.amf.catch_up import order
+from aisexec_tools.common.amf.deadline import Deadline
 from libais.amf_admin import Handle, Operation, RefusedError
 from libais.errors import AccessError, TryAgainError
 

@@ -8,9 +8,9 @@ from aisexec_ipc.status.rolling import Move
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.moves import MoveWatch
 from aisexec_tools.aisctl.output import CommandError
-from aisexec_tools.amf.admin_commands import wait_for
-from aisexec_tools.amf.catch_up import order
-from aisexec_tools.amf.deadline import Deadline
+from aisexec_tools.common.amf.admin_commands import wait_for
+from aisexec_tools.common.amf.catch_up import order
+from aisexec_tools.common.amf.deadline import Deadline
 from libais.amf_admin import Handle, HaState, Operation, RefusedError, Row
 from libais.errors import AccessError, TryAgainError
 

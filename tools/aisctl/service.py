@@ -32,9 +32,9 @@ from aisexec_tools.aisctl.rolling import rolling_command
 from aisexec_tools.aisctl.rolling_restart import RollingRestart
 from aisexec_tools.aisctl.status import Line, print_lines, service_lines
 from aisexec_tools.aisctl.unmounts import naming_unmounts
-from aisexec_tools.amf.admin_commands import places_of
-from aisexec_tools.amf.history import HISTORY_HEAD, event_json, history_table, read_history
-from aisexec_tools.amf.status import ABSENT_NOTE, role_of
+from aisexec_tools.common.amf.admin_commands import places_of
+from aisexec_tools.common.amf.history import HISTORY_HEAD, event_json, history_table, read_history
+from aisexec_tools.common.amf.status import ABSENT_NOTE, role_of
 from aisexec_tools.common.health import read_health
 from libais.amf_admin import Admin, Entity, Handle, Operation, Presence, Row
 

@@ -6,8 +6,8 @@ import time
 from typing import Final
 
 import libais
-from aisexec_tools.amf.admin_commands import CONNECT_TIMEOUT, POLLED_ROWS_PER_SECOND
-from aisexec_tools.amf.deadline import SlowStops
+from aisexec_tools.common.amf.admin_commands import CONNECT_TIMEOUT, POLLED_ROWS_PER_SECOND
+from aisexec_tools.common.amf.deadline import SlowStops
 from aisexec_tools.common.health import (
     ClusterHealth,
     DaemonTooOld,

@@ -15,8 +15,8 @@ from aisexec_ipc.status.health import Problem
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.ranges import Seconds
 from aisexec_tools.aisctl.settling import wait_until_settled
-from aisexec_tools.amf.admin_commands import COMMAND_TIMEOUT
-from aisexec_tools.amf.status import ago
+from aisexec_tools.common.amf.admin_commands import COMMAND_TIMEOUT
+from aisexec_tools.common.amf.status import ago
 from aisexec_tools.common.health import (
     ClusterHealth,
     DurableHealth,

@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 from aisexec_tools.aisctl import changing
-from aisexec_tools.amf import fence_commands
+from aisexec_tools.common.amf import fence_commands
 
 
 def test_apply_reports_the_test_of_a_changed_device(tmp_path, monkeypatch):

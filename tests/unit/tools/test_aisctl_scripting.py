@@ -132,7 +132,7 @@ def test_status_does_not_wait_in_vain(monkeypatch):
 )
 def test_ctrl_c_says_that_the_cluster_continues(monkeypatch, operation, answer, text):
     daemon = Mock(entities=Mock(side_effect=[[], KeyboardInterrupt]), order=Mock(side_effect=[answer]))
-    monkeypatch.setattr("aisexec_tools.amf.catch_up.Handle", lambda **_: nullcontext(daemon))
+    monkeypatch.setattr("aisexec_tools.common.amf.catch_up.Handle", lambda **_: nullcontext(daemon))
     with pytest.raises(CommandError, match=text) as caught:
         Request(daemon, "db", no_wait=False, timeout=60).send(operation, "safSi=db")
     assert caught.value.status == 130

@@ -8,8 +8,8 @@ from unittest.mock import MagicMock
 import pytest
 
 from aisexec_tools.aisctl.main import main
-from aisexec_tools.amf.admin_commands import is_done
-from aisexec_tools.amf.status import ago, service_rows
+from aisexec_tools.common.amf.admin_commands import is_done
+from aisexec_tools.common.amf.status import ago, service_rows
 from aisexec_tools.common.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
 from libais.amf_admin import Admin, Entity, HaState, Operation, Operational, Presence, RefusedError, Row
 from libais.errors import LibraryError

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from aisexec_ipc.status.health import Health, RunningAction, ServiceHealth
-from aisexec_tools.amf import deadline
-from aisexec_tools.amf.admin_commands import COMMAND_TIMEOUT
+from aisexec_tools.common.amf import deadline
+from aisexec_tools.common.amf.admin_commands import COMMAND_TIMEOUT
 
 STOP_TIME = 200
 

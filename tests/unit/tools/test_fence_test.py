@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from aisexec.services.fencing.fence_topology import Device, Target
-from aisexec_tools.amf.fence_commands import TEST_HEAD, device_table
-from aisexec_tools.amf.fence_test import check_devices
+from aisexec_tools.common.amf.fence_commands import TEST_HEAD, device_table
+from aisexec_tools.common.amf.fence_test import check_devices
 
 pytestmark = pytest.mark.tier("test")
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from aisexec_tools.amf.history import event_json, history_table
+from aisexec_tools.common.amf.history import event_json, history_table
 from libais.amf_admin import Event, EventKind
 
 

@@ -16,7 +16,7 @@ from prometheus_client.core import (
     Metric,
 )
 
-from aisexec_tools.amf.status import awaited
+from aisexec_tools.common.amf.status import awaited
 from aisexec_tools.common.health import Health, NoticeKind
 from aisexec_tools.monitoring.exporter.statistics import PREFIX, STATISTICS, Statistic
 from aisexec_tools.monitoring.top.state import Reading

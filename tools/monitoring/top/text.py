@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from aisexec_tools.amf.status import ago
-from aisexec_tools.amf.status import service_rows as amf_rows
+from aisexec_tools.common.amf.status import ago
+from aisexec_tools.common.amf.status import service_rows as amf_rows
 from aisexec_tools.common.health import (
     ClusterHealth,
     DurableHealth,

@@ -205,7 +205,8 @@ class Terminal:
             "click.open_file": open_file,
             "aisexec.config.load.amf_path": lambda *_: None,
             "aisexec_tools.aisctl.changing.read_configuration": read_configuration,
-            "aisexec_tools.amf.fence_commands.check_changed": lambda old, new: [],  # it runs real agents
+            # The real function runs fence agents.
+            "aisexec_tools.common.amf.fence_commands.check_changed": lambda old, new: [],
             "aisexec_tools.aisctl.membership.own_scripts": lambda texts: [],
             "aisexec_tools.aisctl.membership.default_key_path": lambda: f"{files.DIRECTORY}/authkey",
             "socket.socket.connect": _refuse,

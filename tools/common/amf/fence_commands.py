@@ -13,7 +13,7 @@ from aisexec.config.fence_plugs import REMEDY, shared_plugs
 from aisexec.config.load import load
 from aisexec.config.schema import Values
 from aisexec.services.fencing.fence_topology import REQUEST_KEY, TEST_REQUEST_KEY, RequestState, Target
-from aisexec_tools.amf.fence_test import DeviceTest, Outcome, check_devices
+from aisexec_tools.common.amf.fence_test import DeviceTest, Outcome, check_devices
 from libais import amf_admin, cmap
 from libais.errors import CsException, NotExistError
 

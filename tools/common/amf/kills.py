@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from aisexec_ipc.status.events import KILLED
-from aisexec_tools.amf.history import printable
+from aisexec_tools.common.amf.history import printable
 from libais.amf_admin import Event, Handle
 from libais.errors import CsException
 

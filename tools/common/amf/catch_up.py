@@ -9,8 +9,8 @@ from typing import Final
 
 from aisexec_ipc.status.rolling import CATCHING_UP, MOVE_ABANDONED
 from aisexec_ipc.waiting import Readable, ThreadWaiter
-from aisexec_tools.amf.admin_commands import CONNECT_TIMEOUT, named
-from aisexec_tools.amf.deadline import DefaultTimeout
+from aisexec_tools.common.amf.admin_commands import CONNECT_TIMEOUT, named
+from aisexec_tools.common.amf.deadline import DefaultTimeout
 from aisexec_tools.common.tables import plain
 from libais.amf_admin import Admin, Entity, Handle, Operation, RefusedError, Row
 from libais.errors import CsError, NotExistError

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 
-from aisexec_tools.amf.deadline import Deadline, DefaultTimeout
+from aisexec_tools.common.amf.deadline import Deadline, DefaultTimeout
 from libais.amf_admin import Admin, Entity, Handle, HaState, Operation, Operational, Presence, Row
 from libais.errors import InvalidParamError, TryAgainError
 
