@@ -6,25 +6,12 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from aisexec_guard.older_reports import CAUSE_FIELDS, with_causes, without_causes
-from aisexec_guard.protocol import LINE_MAX, REPORTS, REQUESTS, AddAddress, Report, Request
+from aisexec_guard.protocol import LINE_MAX, REPORTS, REQUESTS, Report, Request
 
 
 def encode(message: Request | Report) -> bytes:
     """Return a message as a JSON line. Raises ValueError if that exceeds LINE_MAX."""
-    members = message._asdict()
-    if isinstance(message, AddAddress) and message.probes:
-        del members["probes"]  # a guard of release 1.4.0 rejects unknown members
-    return _line(type(message), members)
-
-
-def encode_without_causes(report: Report) -> bytes:
-    """Like `encode`, for an executive that has not sent ReportCauses."""
-    return _line(type(report), without_causes(report))
-
-
-def _line(kind: type, members: dict[str, Any]) -> bytes:
-    line = json.dumps({"do": kind.__name__, **members}).encode() + b"\n"
+    line = json.dumps({"do": type(message).__name__, **message._asdict()}).encode() + b"\n"
     if len(line) > LINE_MAX:
         raise ValueError(f"the message has {len(line)} bytes; the guard's limit is {LINE_MAX}")
     return line
@@ -44,9 +31,7 @@ def _decode(line: bytes, kinds: Sequence[type]) -> Any:
     members = json.loads(line)
     try:
         name = members.pop("do")
-        message = next(kind for kind in kinds if kind.__name__ == name)(**members)
-        has_causes = all(field in members for field in CAUSE_FIELDS.get(type(message), ()))
-        return message if has_causes else with_causes(message)
+        return next(kind for kind in kinds if kind.__name__ == name)(**members)
     except (AttributeError, KeyError, StopIteration, TypeError) as error:
         raise ValueError(f"malformed message {line[:100]!r}: {error!r}") from None
 

@@ -51,8 +51,7 @@ def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
     elif arguments[0] == PARENT_ARGUMENT:
         _supervise(int(arguments[1]), int(arguments[2]), *arguments[3:5])
     else:
-        descriptor, name, path = arguments[:3]
-        release = "".join(arguments[3:4])  # a daemon of 1.4.0 that still runs after an upgrade gives none
+        descriptor, name, path, release = arguments
         _fork_from_parent(int(descriptor), name, path)
         _serve(name, path, release, socket.socket(fileno=int(descriptor)))
 

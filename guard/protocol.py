@@ -1,7 +1,7 @@
 """The messages between the executive and the guard, sent as one JSON object per line over a Unix socket.
 
 Class and field names appear in the JSON. They must not change, because a running guard survives an upgrade.
-Texts are for people. older_reports.py has the exceptions that releases before 1.12.0 need.
+Texts are for people.
 
 Times are seconds on CLOCK_BOOTTIME, so a lease also expires during system suspend. Durations are seconds.
 """
@@ -27,12 +27,10 @@ UNKNOWN_STATUS: Final = 256
 """The status reported when neither an exit status nor a signal is known."""
 SOCKET_SUFFIX: Final = ".socket"
 """Replaces the suffix of the record file's name to give the path of the guard's listening socket."""
-NOT_UNDERSTOOD: Final = "does not understand the executive"
-"""Part of the Notice that answers an unknown request. Older executives match it, so it must not change."""
 KILLED_FOR_DISK: Final = ": killed to release its disk: "
-"""Separates a component from the names of processes in a Notice, which executives of all releases can log."""
+"""Separates a component from the names of processes in a Notice."""
 UNMOUNTED_FOR_DISK: Final = ": unmounted to release its disk: "
-"""Separates a component from the directory of a foreign mount in a Notice, since release 1.10.0."""
+"""Separates a component from the directory of a foreign mount in a Notice."""
 UNRESTORED_BIND: Final = " is a bind mount that a stop removes and no start restores: make it a mount step"
 """Follows a directory in `MountsProbed.obstacle`."""
 HUNG_BEFORE_EXEC: Final = (
@@ -67,7 +65,7 @@ class Run(NamedTuple):
     timeout: float
     """Seconds after which the command and its descendants are killed.
 
-    From release 1.10.0 on, they count for each test of a resident check (see repeating.py).
+    They count for each test of a resident check (see repeating.py).
     """
     keeps: bool = True
     """If True, background processes of a successful command join the component instead of being killed."""
@@ -108,10 +106,7 @@ class StartTimeout(NamedTuple):
 
 
 class ExtendStart(NamedTuple):
-    """Replace the timeout of the Run with this number, which starts a systemd unit. There is no reply.
-
-    A guard before release 1.12.0 rejects this request, and keeps the first timeout.
-    """
+    """Replace the timeout of the Run with this number, which starts a systemd unit. There is no reply."""
 
     number: int
     component: str
@@ -123,7 +118,7 @@ class ExtendStart(NamedTuple):
 class StopPlan(NamedTuple):
     """Tells the guard how to stop a component by itself, as when the lease expires. There is no reply.
 
-    It precedes the component's first request, and holds until Clean. A guard before release 1.6.0 rejects it.
+    It precedes the component's first request, and holds until Clean.
     """
 
     component: str
@@ -139,7 +134,7 @@ class StopPlan(NamedTuple):
 class NameUnits(NamedTuple):
     """Lists the systemd units of amf.conf, so that none is stopped as a member of another service's unit.
 
-    There is no reply. A guard before release 1.7.0 rejects this request.
+    There is no reply.
     """
 
     services: dict[str, int]
@@ -205,7 +200,7 @@ class AddAddress(NamedTuple):
     device: str
     """The network device. Empty means the device that has an address in the same subnet."""
     probes: bool = True
-    """If False, the address is added even if another host answers for it. Release 1.4.0 lacks this field."""
+    """If False, the address is added even if another host answers for it."""
 
 
 class RemoveAddress(NamedTuple):
@@ -246,7 +241,7 @@ class Unmount(NamedTuple):
 class ProbeDisk(NamedTuple):
     """Read one block of the device that a component has mounted, unless a read of it is outstanding.
 
-    The reply is DiskProbed, or none if there is no such device. A guard before release 1.8.0 rejects this.
+    The reply is DiskProbed, or none if there is no such device.
     """
 
     number: int
@@ -256,7 +251,7 @@ class ProbeDisk(NamedTuple):
 class ProbeMounts(NamedTuple):
     """Ask whether another mount would make the stop of a component's disk fail.
 
-    The reply is MountsProbed. A guard before release 1.10.0 rejects this request.
+    The reply is MountsProbed.
     """
 
     number: int
@@ -311,17 +306,14 @@ class Recall(NamedTuple):
 
 
 class ReportCauses(NamedTuple):
-    """Asks for reports with all their fields, until the connection ends or the guard is upgraded.
+    """Asks a guard of release 1.13.0 for reports with all their fields. Later ones always send them.
 
-    There is no reply. A guard before release 1.12.0 rejects this request.
+    There is no reply.
     """
 
 
 class Upgrade(NamedTuple):
-    """Execute another build of the guard in place, as soon as that is safe. Recalled reports the success.
-
-    A guard before release 1.6.0 rejects this request.
-    """
+    """Execute another build of the guard in place, as soon as that is safe. Recalled reports the success."""
 
     argv: list[str]
     """The command that runs the new guard's `main`, without arguments."""
@@ -514,8 +506,7 @@ class Clean(NamedTuple):
 class StopFailed(NamedTuple):
     """The guard has failed to stop everything. It keeps trying, and sends Clean only after a success.
 
-    One Held for each remaining component comes first, if the guard can name them all. The guard of release
-    1.7.0 sends those only once, to a new executive, and includes components that have stopped.
+    One Held for each remaining component comes first, if the guard can name them all.
     """
 
     problem: str
@@ -541,7 +532,7 @@ class AllHeld(NamedTuple):
 
 
 class Recalled(NamedTuple):
-    """The reply to Recall. A guard of release 1.4.0 sends a Notice instead."""
+    """The reply to Recall."""
 
     text: str
     """What the previous executive has handed over, or empty."""

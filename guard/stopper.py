@@ -1,6 +1,6 @@
 """The process that runs a program's stop command when the guard stops that program by itself.
 
-The guard runs each recorded command as root, and so does a guard of release 1.4.0. This process changes to
+The guard runs each recorded command as root. This process changes to
 the program's user first. Its arguments are the command, and its variable STOP_SETTINGS has the rest.
 """
 

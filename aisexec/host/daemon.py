@@ -15,7 +15,7 @@ UMASK: Final = 0o027
 
 
 class DaemonError(FatalError):
-    """The process cannot go into the background."""
+    """The process cannot go into the background, or must not start."""
 
 
 class Startup:

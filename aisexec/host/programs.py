@@ -20,15 +20,7 @@ from aisexec.host.guard_files import NoteFile, name_of, record_of
 from aisexec.host.kept_clients import KeptClients
 from aisexec.host.watchers import READ, WRITE, Loop, Watcher
 from aisexec.services.base.guard_requests import GuardRequests, disk_event
-from aisexec.services.base.programs import (
-    RELEASE_WITH_RESIDENT_CHECKS,
-    RELEASE_WITHOUT_HANDOVER,
-    Command,
-    GuardLost,
-    ProgramEvent,
-    Resumed,
-    is_at_least,
-)
+from aisexec.services.base.programs import Command, GuardLost, ProgramEvent, Resumed
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE, LOG_WARNING
 from aisexec.version import VERSION
 from aisexec_guard import protocol
@@ -178,8 +170,6 @@ class GuardedPrograms(GuardRequests):
                 for report in map(decode_report, lines):
                     if isinstance(report, protocol.Recalled):
                         return report
-                    if isinstance(report, protocol.Notice) and report.is_rejection:
-                        return protocol.Recalled("", RELEASE_WITHOUT_HANDOVER, is_busy=True)
         return protocol.Recalled("", "", is_busy=True, is_late=True)
 
     def _start(self) -> None:
@@ -265,8 +255,7 @@ class GuardedPrograms(GuardRequests):
     # Requests to the guard.
 
     def run(self, number: int, component: str, command: Command, timeout: float) -> None:
-        can_keep = command.last_line and is_at_least(self._release, RELEASE_WITH_RESIDENT_CHECKS)
-        if can_keep and self._clients is not None:
+        if command.last_line and self._release == VERSION and self._clients is not None:
             self._clients.ask(number, component, command, timeout)
         else:
             super().run(number, component, command, timeout)
@@ -327,7 +316,6 @@ class GuardedPrograms(GuardRequests):
             self._on_alive(self._deliver)
             return
         if isinstance(report, protocol.Recalled):  # after an upgrade, or too late for its text to count
-            self._send(protocol.ReportCauses())
             self._on_recalled(report)
             return
         if isinstance(report, protocol.Ran) and self._clients is not None and self._clients.on_ran(report):

@@ -18,7 +18,6 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cache, cached_property, partial
-from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
 from aisexec_guard.core.effects import UNKNOWN_DEVICE, AssignAddress, ProbeAddress, WithdrawAddress
@@ -396,8 +395,7 @@ class Addresses:
         """Remove an address that a killed guard has left behind."""
         for each in _leftovers(left, interface, state, in_use):
             if (link := state.links.get(each.device)) is not None:
-                with _keeping_secondaries(each, link):
-                    self._withdraw(each)
+                self._withdraw(each)
                 self._release_route(left, link)
 
     # Announcing.
@@ -503,13 +501,10 @@ def _leftovers(left: VirtualIp, interface: int, state: NetworkState, in_use: set
     """Return what a guard has added. The node's own DHCP or SLAAC address can have the same bytes."""
     if not interface or left.address not in state.by_address:
         return []
-    prefixes = {8 * len(left.address)}
-    if interface == UNKNOWN_DEVICE:  # release 1.4.0 added an address with the prefix of its subnet
-        prefixes.add(left.prefix)
     return [
         each
         for each in state.by_address[left.address]
-        if each.prefix in prefixes and not each.permanent
+        if each.prefix == 8 * len(left.address) and not each.permanent
         and interface in (UNKNOWN_DEVICE, each.device) and each not in in_use
     ]  # fmt: skip
 
@@ -527,22 +522,6 @@ def _current_link(held: VirtualIp, links: dict[int, Link]) -> Link | None:
 
 def _is_in_subnet(text: str, link: Link, present: Iterable[Assigned]) -> bool:
     return subnet_device(text, (each for each in present if each.device == link.number)) is not None
-
-
-@contextmanager
-def _keeping_secondaries(address: Assigned, link: Link) -> Iterator[None]:
-    """Keep the later addresses of a subnet while its first is removed. Release 1.4.0 added such addresses."""
-    setting, before = Path("/proc/sys/net/ipv4/conf", link.names[0], "promote_secondaries"), b""
-    if address.family == socket.AF_INET and address.prefix < 32:
-        with suppress(OSError):  # the address must go in any case
-            before = setting.read_bytes()
-            setting.write_bytes(b"1")
-    try:
-        yield
-    finally:
-        if before:
-            with suppress(OSError):
-                setting.write_bytes(before)
 
 
 def parse_address(text: str) -> tuple[int, bytes, int]:

@@ -14,13 +14,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from aisexec_guard.codec import decode_request, encode, encode_without_causes
+from aisexec_guard.codec import decode_request, encode
 from aisexec_guard.core.events import Connected, Disconnected, Event
 from aisexec_guard.kernel.loop import Loop
 from aisexec_guard.kernel.processes import parent_of
 from aisexec_guard.protocol import (
     LINE_MAX,
-    NOT_UNDERSTOOD,
     SOCKET_SUFFIX,
     Notice,
     Report,
@@ -54,13 +53,12 @@ class Channel:
         self._incoming = b""
         self._send_buffer = bytearray()
         self._blocked = False
-        self._reports_causes = False
         sock.setblocking(False)
         loop.watch(sock.fileno(), self._receive)
 
     def send(self, report: Report) -> None:
         """Queue a report for the executive without blocking."""
-        self._send_buffer += encode(report) if self._reports_causes else encode_without_causes(report)
+        self._send_buffer += encode(report)
         if not self._blocked:
             self._flush()
 
@@ -101,12 +99,10 @@ class Channel:
         for line in lines:
             try:
                 request = decode_request(line)
-                if isinstance(request, ReportCauses):
-                    self._reports_causes = True
-                else:
+                if not isinstance(request, ReportCauses):
                     self._handle(request)
             except ValueError as error:
-                self.send(Notice(f"The guard {NOT_UNDERSTOOD}: {error}", is_rejection=True))
+                self.send(Notice(f"The guard does not understand the executive: {error}", is_rejection=True))
 
     def close(self) -> None:
         """Close the connection if it is open, and call the `closed` callback."""

@@ -7,18 +7,13 @@ import signal
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import cast
 
 import pytest
 
-from aisexec.host.guard_files import record_of
-from aisexec_guard.protocol import STOP_SETTINGS
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.container_runtime import Runtime
-from tests.harness.node import AisexecNode
-from tests.harness.released import BUILD_TIMEOUT, OLD_GUARD, released
 from tests.harness.shared.cluster.web_cluster import guard_of
 from tests.harness.wait import wait_until
 
@@ -116,29 +111,6 @@ def test_command_that_fails_when_nothing_runs_stops_a_stray_and_allows_a_restart
     env.runtime.end("node1")
     env.wait_for("node1")
     assert "cannot be stopped" not in env.logs()
-
-
-@pytest.mark.tier("all")
-@pytest.mark.timeout(BUILD_TIMEOUT + 120)
-@pytest.mark.parametrize("token", [4000])
-def test_guard_of_release_140_learns_the_stop_command_in_an_upgrade(env: Containers) -> None:
-    for node in env.nodes.values():
-        cast(AisexecNode, node).install(released(OLD_GUARD))
-    env.start()
-    env.runtime.stop_time = 4.0
-    for node in env.nodes.values():
-        node.signal(signal.SIGRTMIN)
-    for node in env.nodes.values():  # all at once, because the two releases cannot share a ring
-        node.wait()
-        cast(AisexecNode, node).install(None)
-    env.cluster.start()
-    wait_until(lambda: "healthy  node1" in env.nodes[1].popen(STATUS).communicate()[0], TIMEOUT, env.logs)
-    node = env.nodes[1]
-    record = Path(f"/proc/{node.pid}/root{record_of(str(node.state_dir))}")
-    wait_until(lambda: record.exists() and STOP_SETTINGS in record.read_text(), TIMEOUT, env.logs)
-    assert (env.runtime.running, env.runtime.starts) == ({"node1"}, 1)
-    node.pause()
-    env.wait_for("node2")
 
 
 @pytest.mark.tier("all")

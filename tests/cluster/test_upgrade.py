@@ -27,7 +27,7 @@ from tests.harness.fence import Fence
 from tests.harness.inside import inside
 from tests.harness.node import RESTART_TOKEN, TIMEOUT, AisexecNode, Node, python_of
 from tests.harness.power import lose_power
-from tests.harness.released import BUILD_TIMEOUT, FIRST, OLD_GUARD, PREVIOUS, REFUSED, released
+from tests.harness.released import BUILD_TIMEOUT, FIRST, PREVIOUS, REFUSED, extract_old_guard, released
 from tests.harness.shared.cluster.upgrade import upgrade_node
 from tests.harness.wait import wait_until
 
@@ -468,24 +468,37 @@ def test_outdated_cluster_upgrades_through_the_previous_release(
     check_state_and_failover(cluster, notes)
 
 
-@pytest.mark.tier("all")
-@pytest.mark.timeout(BUILD_TIMEOUT + 120)
-def test_kill_by_an_old_guard_is_reported(new_cluster: NewCluster, tmp_path: Path) -> None:
-    totem, quorum = {"token": RESTART_TOKEN}, {"provider": "corosync_votequorum"}
-    cluster = new_cluster("a", Settings("knet", totem, quorum, checkout=released(OLD_GUARD)))
-    node, ready = cluster[1], tmp_path / "ready"
-    run = shlex.join(["/bin/sh", "-c", f"trap '' TERM; echo >>{shlex.quote(str(ready))}; exec sleep 1000"])
-    (node.directory / "amf.conf").write_text(f"service job {{\n    run = {run}\n    stop = 2s\n}}\n")
+OLD_GUARD_WITHOUT_DAEMON = """
+import socket, subprocess, sys
+from aisexec.host.guard_files import name_of
+from aisexec_guard.launch import START
+sources, state_dir, run = sys.argv[1:]
+name = name_of(state_dir)
+own, other = socket.socketpair()
+start = START.format(path=[sources], package="aisexec_guard", module="main")
+argv = [sys.executable, "-ISc", start, str(other.fileno()), name, f"{run}/{name}.json"]
+guard = subprocess.Popen(argv, pass_fds=[other.fileno()], start_new_session=True)
+other.close()
+own.recv(1)
+print(flush=True)
+sys.stdin.read()
+print(guard.poll())
+own.close()
+guard.wait()
+"""
+
+
+@pytest.mark.tier("ci")
+def test_daemon_starts_only_once_an_old_guard_has_exited(new_cluster: NewCluster, tmp_path: Path) -> None:
+    cluster = new_cluster("a", Settings("knet"))
+    node = cluster[1]
+    extract_old_guard(tmp_path)
+    argv = [sys.executable, "-c", OLD_GUARD_WITHOUT_DAEMON, tmp_path, node.state_dir, node.run_dir]
+    parent = node.popen(argv, stdin=subprocess.PIPE)
+    assert parent.stdout is not None
+    parent.stdout.readline()
+    node.launch()
+    assert node.wait() == ExitCode.INIT_SERVICES
+    assert "The guard on this node is of release 1.5.0 or earlier" in node.log.text()
+    assert parent.communicate(timeout=TIMEOUT)[0] == "None\n", "the guard was still running"
     cluster.start()
-    node.log.wait_for("job on node1: active", TIMEOUT)
-    wait_until(ready.exists, TIMEOUT, "the program ignores SIGTERM")
-    node.signal(signal.SIGRTMIN)
-    node.wait()
-    cast(AisexecNode, node).install(None)
-    cluster.start()
-    aisctl = [sys.executable, "-m", "aisexec_tools.aisctl"]
-    status = node.popen([*aisctl, "status", "--wait"]).communicate(timeout=TIMEOUT)[0]
-    assert "still of release 1.4.0" in " ".join(status.split())
-    stop = node.popen([*aisctl, "service", "stop", "job"], stderr=subprocess.STDOUT)
-    assert "stop of step program needed a kill" in stop.communicate(timeout=TIMEOUT)[0]
-    assert (stop.returncode, ready.read_text()) == (0, "\n")

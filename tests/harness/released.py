@@ -21,7 +21,7 @@ FIRST = "d3b7395"
 """Release 0.1.0."""
 
 OLD_GUARD = "394ec47f"
-"""Release 1.4.0, whose guard can still be running after several upgrades."""
+"""Release 1.4.0, whose guard is refused. That guard needs no build."""
 
 WITHOUT_DEADLINES = "a0f34fee"
 """Release 1.11.0, the last one whose library and daemon know no deadline of a write to the store."""
@@ -60,6 +60,15 @@ def released(commit: str = PREVIOUS, *, optimise: bool = False) -> Path:
             _build(commit, checkout, optimise)
             done.touch()
     return checkout.resolve()
+
+
+def extract_old_guard(directory: Path) -> None:
+    """Put the package `aisexec_guard` of OLD_GUARD into a directory."""
+    command = ["git", "archive", "--prefix=aisexec_guard/", f"{OLD_GUARD}:guard"]
+    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip(f"needs commit {OLD_GUARD}, which this shallow clone lacks: git fetch --unshallow")
+    subprocess.run(["tar", "-x"], input=archive.stdout, cwd=directory, check=True)
 
 
 def _build(commit: str, checkout: Path, optimise: bool) -> None:

@@ -138,16 +138,6 @@ def test_only_exclusive_disks_are_read_whatever_their_check(mount, reads):
     assert len(site.reads) == reads
 
 
-def test_old_guard_is_asked_only_after_its_upgrade():
-    site = Site()
-    site.guard.release = "1.7.0"
-    site.pass_time(25)
-    site.assert_undisturbed()
-    assert not site.reads
-    site.guard.upgrade_guard()
-    site.await_reads(1)
-
-
 @pytest.mark.parametrize("cause", ["stop", "guard"])
 def test_history_names_the_processes_that_are_killed_for_a_disk(cause):
     site = Site()

@@ -279,18 +279,3 @@ def test_replica_runs_but_is_not_promoted_while_its_mount_waits():
     assert not any(one.unit.role.may_write for one in runners)
     confirm_off(cluster, old, at=others[0])
     assert cluster.wait(lambda: cluster.running("files", "mount"), 5)
-
-
-def test_mount_under_an_old_guard_degrades_the_status_on_all_nodes():
-    cluster = Failover(FILES.replace("/dev/sdb", "nas:/srv") + WEB)
-    cluster.node("alpha").guard.release = "1.5.0"
-    assert cluster.start().runs("files", "alpha")
-    cluster.pass_time(1)
-    files = health(cluster, "gamma")
-    assert (files.state, health(cluster, service="web").state) == (Health.DEGRADED, Health.HEALTHY)
-    assert "On alpha, a guard from before release 1.6.0 holds its mount" in files.reason
-    assert "aisctl node standby alpha; systemctl restart corosync" in files.next_step
-    assert cluster.order(Operation.LOCK, "alpha") == "OK"
-    assert cluster.runs("files", "beta")
-    cluster.pass_time(1)
-    assert health(cluster, "gamma").state is Health.HEALTHY

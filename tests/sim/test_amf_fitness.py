@@ -4,7 +4,6 @@ import pytest
 
 from aisexec.services.failover.amf.runner.node_probes import MissingUnits
 from aisexec_guard.core.events import AddressProbed
-from aisexec_guard.older_reports import NO_DEVICE
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.software import Software
@@ -241,7 +240,7 @@ def without_device(monkeypatch, is_missing, text=WEB):
 
     def probe(network, effect):
         if is_missing(network._machine):
-            problem = f"there is {NO_DEVICE} eth1"
+            problem = "there is no network device eth1"
             network._post(AddressProbed(effect.resource, interface=0, problem=problem, lacks_device=True))
         else:
             usual(network, effect)
@@ -258,7 +257,7 @@ def test_service_starts_and_is_healthy_when_its_device_appears_late(delay, monke
     cluster = without_device(monkeypatch, lambda machine: machine.dead_links)
     cluster.pass_time(delay)
     assert cluster.health().services[0].state is Health.FAILED
-    assert any(NO_DEVICE in line for line in cluster.why("web"))
+    assert any("no network device" in line for line in cluster.why("web"))
     for name in NAMES[:3]:
         software(cluster, name).kernel.set_carrier("eth1", is_up=True)
     cluster.pass_time(3)

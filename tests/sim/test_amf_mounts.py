@@ -22,7 +22,7 @@ GONE = "is no longer mounted"
 class Script:
     """Holds back alpha's unmounts, so that a test can answer them, and records its mounts."""
 
-    def __init__(self, monkeypatch, keys=(), release=None):
+    def __init__(self, monkeypatch, keys=()):
         self.mounts: list[int] = []
         self.unmounts: list[int] = []
         self.holds_back = True
@@ -42,8 +42,6 @@ class Script:
 
         monkeypatch.setattr(SerialActions, "mount", mount, raising=False)
         monkeypatch.setattr(SerialActions, "unmount", unmount, raising=False)
-        if release is not None:
-            monkeypatch.setattr(SerialActions, "guard_release", lambda actions: release, raising=False)
         assert cluster.start().runs("db", "alpha")
         cluster.pass_time(1)
 
@@ -79,20 +77,9 @@ def test_busy_mount_is_awaited_and_its_users_are_named(monkeypatch, cause):
     assert script.cluster.health().services[0].state is Health.HEALTHY
 
 
-@pytest.mark.parametrize(
-    ("release", "setting", "is_fenced"),
-    [
-        ("1.6.0", "yes", True),
-        ("1.10.0", "yes", True),
-        ("1.6.0", "no", False),
-        ("1.5.0", "yes", False),
-        ("", "yes", False),
-    ],
-)
-def test_failed_unmount_is_fenced_unless_the_guard_is_old_or_fencing_is_off(
-    monkeypatch, release, setting, is_fenced
-):
-    script = Script(monkeypatch, {**FENCE, "amf.fence_failed_stop": text(setting)}, release)
+@pytest.mark.parametrize(("setting", "is_fenced"), [("yes", True), ("no", False)])
+def test_failed_unmount_is_fenced_unless_fencing_is_off(monkeypatch, setting, is_fenced):
+    script = Script(monkeypatch, {**FENCE, "amf.fence_failed_stop": text(setting)})
     script.move()
     script.report(Mounted(script.unmounts[0], USERS))
     assert script.cluster.runs("db", "beta", within=10) is is_fenced
@@ -100,17 +87,16 @@ def test_failed_unmount_is_fenced_unless_the_guard_is_old_or_fencing_is_off(
     assert is_fenced or f"mount cannot be stopped: {USERS}" in script.shown()[0]
 
 
-@pytest.mark.parametrize(("release", "is_fenced"), [("1.6.0", True), ("1.5.0", False)])
 @pytest.mark.parametrize("step", ["mount", "mount-2"])
-def test_mount_that_was_removed_from_the_file_is_awaited_and_fenced(monkeypatch, step, release, is_fenced):
-    script, stops = Script(monkeypatch, FENCE, release), []
+def test_mount_that_was_removed_from_the_file_is_awaited_and_fenced(monkeypatch, step):
+    script, stops = Script(monkeypatch, FENCE), []
     monkeypatch.setattr(SerialActions, "stop", lambda actions, number, *rest: stops.append(number))
     script.cluster.engine().local.inventory.inherit_orphan(f"safComp={step},safSu=alpha,safSg=old,safApp=old")
     script.cluster.engine().settle()
     script.report(Busy(stops[0], USERS), 10)
     assert (len(stops), script.alpha.powered) == (1, True)
     script.report(Stopped(stops[0], USERS), 4)
-    assert script.alpha.powered is not is_fenced
+    assert not script.alpha.powered
 
 
 @pytest.mark.parametrize("is_readopted", [False, True])

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER
 from aisexec.services.failover.amf.cluster.service_lease import ServiceLease
 from aisexec_ipc.layouts.amf import Operation
-from aisexec_tools.sim.plans.mutations import MUTATIONS
 from tests.harness.failover import NAMES, Failover
 from tests.harness.shared.sim.configurations import FENCE
 
@@ -76,17 +74,6 @@ def test_member_whose_stop_command_fails_is_fenced():
     assert cluster.order(Operation.SI_SWAP, "web", "beta") == "OK"
     assert cluster.runs("web", "beta", within=40)
     assert cluster.fence_devices.switched == [("alpha", "off")]
-
-
-def test_guard_learns_the_command_of_a_container_that_release_140_has_started():
-    with MUTATIONS["amf-only-client-killed"].apply():
-        cluster = started()
-    guard = cluster.node("alpha").guard
-    guard.release = RELEASE_WITHOUT_HANDOVER
-    guard.restart("upgrade")
-    cluster.pass_time(5)
-    assert cluster.running("web") == ["alpha"]
-    assert cut_off_alpha(cluster) == ["beta"]
 
 
 def test_search_for_strays_needs_no_lease(monkeypatch):

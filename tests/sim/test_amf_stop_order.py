@@ -6,7 +6,6 @@ from itertools import pairwise
 
 import pytest
 
-from aisexec.config.types.stop_time import Timeouts, ordered_stop_time
 from aisexec.services.base.programs import StopPlan
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner.stop_plans import AFTER_CHARACTERS_MAX, services_before
@@ -122,7 +121,7 @@ def test_plan_of_a_long_chain_fits_into_a_request():
 
 
 @pytest.mark.parametrize(
-    ("bodies", "ordered", "of_node"),
+    ("bodies", "ordered", "old"),
     [
         ({"a": f"{DISK}\n{PROGRAM}"}, 0, 0),
         ({"a": f"{DISK}\n{AGENT % 2}"}, 2, 2),
@@ -135,16 +134,51 @@ def test_plan_of_a_long_chain_fits_into_a_request():
         ({"a": AGENT % 2, "b": f"after = a\n{DISK}"}, 32, 32),
         ({"a": AGENT % 2, "b": f"after = a\n{PROGRAM}", "c": f"after = b\n{DISK}\n{AGENT % 3}"}, 35, 35),
         ({"a": f"cleanup = /bin/a\n{PROGRAM}", "b": f"after = a\ncleanup = /bin/b\n{PROGRAM}"}, 20, 20),
-        # An older guard takes longer for these.
+        # Release 1.13.0 allows for an old guard, which takes longer for these.
         ({"a": f"cleanup = /bin/clean\n{PROGRAM}", "b": AGENT % 20}, 20, 30),
         ({"a": f"{STORAGE}\n{DISK}", "b": AGENT % 40}, 40, 42),
     ],
 )
-def test_stop_time_of_a_node_covers_the_order_of_either_guard(bodies, ordered, of_node):
-    cluster = Failover(services(**bodies)).start()
-    config, timeouts = cluster.engine().table.cluster, Timeouts(lambda one: one.times.terminate, set())
-    assert ordered_stop_time(config, [one for one in config.units if one.nodeid == 1], timeouts) == ordered
-    assert stop_times(cluster).of_node(1) == of_node
+def test_stop_time_of_a_node_follows_the_order_of_its_guard(bodies, ordered, old):
+    assert stop_times(Failover(services(**bodies)).start()).of_node(1) == ordered
+    assert stop_times(with_previous_release(services(**bodies), "gamma")).of_node(1) == old
+
+
+def with_previous_release(text, name):
+    cluster = Failover(text)
+    if name:
+        cluster.node(name).is_previous_release = True
+    return cluster.start()
+
+
+BODIES = {"plain": PROGRAM, "quick": f"cleanup = /bin/clean\n{PROGRAM}", "slow": f"{AGENT % 20}\n{PROGRAM}"}
+UNEQUAL = services(**{name: f"nodes = alpha beta\n{body}" for name, body in BODIES.items()})
+
+
+def waits_after_the_lease(cluster):
+    """Cut alpha off, and return by how many seconds `quick` and `slow` start after `plain`."""
+    assert all(cluster.runs(name, "alpha") for name in BODIES)
+    cluster.pass_time(2)
+    cluster.partition([1], [2, 3])
+    times = []
+    for name in BODIES:
+        assert cluster.wait(lambda name=name: "beta" in cluster.running(name), 60)
+        times.append(cluster.now)
+    return [round(time - times[0]) for time in times[1:]]
+
+
+@pytest.mark.parametrize(("previous", "waits"), [("", [10, 20]), ("gamma", [30, 30]), ("alpha", [30, 30])])
+def test_takeover_allows_for_an_old_guard_only_beside_the_previous_release(previous, waits):
+    assert waits_after_the_lease(with_previous_release(UNEQUAL, previous)) == waits
+
+
+def test_takeover_is_shorter_once_the_last_node_is_upgraded():
+    cluster = with_previous_release(UNEQUAL, "gamma")
+    cluster.pass_time(2)
+    cluster.node("gamma").is_previous_release = False
+    cluster.node("gamma").restart(0.3)
+    cluster.pass_time(5)
+    assert waits_after_the_lease(cluster) == [10, 20]
 
 
 def test_outdated_step_is_awaited_in_the_order_of_the_new_file():
@@ -154,7 +188,7 @@ def test_outdated_step_is_awaited_in_the_order_of_the_new_file():
     changed = (AGENT % 1).replace("\n", " changed=yes\n", 1)  # a new timeout alone would restart nothing
     cluster.reload(services(a=AGENT % 10, b=f"after = a\n{changed}"))
     cluster.pass_time(1)
-    assert cluster.engine()._takeover._stages.total == 30
+    assert cluster.engine()._takeover._stop_time == 30
 
 
 def test_checksum_is_that_of_release_150_if_the_times_of_the_services_are_the_same():

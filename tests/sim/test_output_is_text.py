@@ -9,8 +9,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from aisexec.services.failover.amf.admin.restart_plan import restart_plan
-from aisexec_guard import older_reports, protocol
-from aisexec_guard.codec import decode_report, encode_without_causes
+from aisexec_guard import protocol
 from aisexec_ipc.status.events import REMOVED_MOUNT
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.agents import is_agent_action
@@ -62,6 +61,7 @@ service wedged {{
 """
 
 NEUTRAL = "some words"
+SURVIVORS_KILLED = "aisexec-guard has killed: "
 PHRASES = (
     "a failed stop holds all of the node's services",
     "its replica may not follow the primary: the agent's notify action has not finished",
@@ -79,9 +79,9 @@ PHRASES = (
     "its start checks have no result: ",
     "restarting ",
     "it cannot stop a service",
-    older_reports.SURVIVORS_KILLED,
-    older_reports.NO_DEVICE,
-    protocol.NOT_UNDERSTOOD,
+    SURVIVORS_KILLED,
+    "no network device",
+    "does not understand the executive",
     protocol.KILLED_FOR_DISK,
     protocol.UNMOUNTED_FOR_DISK,
     protocol.HUNG_BEFORE_EXEC,
@@ -180,10 +180,11 @@ def test_comparison_notices_a_planted_search():
     usual = protocol.Ran
 
     def searched(*fields):
-        return decode_report(encode_without_causes(usual(*fields)))
+        ran = usual(*fields)
+        return ran._replace(survivors=ran.output.partition(SURVIVORS_KILLED)[2])
 
     with patch("aisexec_guard.core.processes.Ran", searched):
-        assert run(older_reports.SURVIVORS_KILLED + "sleep") != expected
+        assert run(SURVIVORS_KILLED + "sleep") != expected
 
 
 def test_check_that_speaks_of_being_busy_only_degrades_its_service():

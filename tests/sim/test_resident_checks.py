@@ -168,7 +168,7 @@ def test_maintenance_of_a_service_suspends_its_check(site):
 
 
 def test_old_guard_gets_no_resident_check_until_its_upgrade(monkeypatch):
-    site = Site(monkeypatch, release="1.9.0")
+    site = Site(monkeypatch, release="1.13.0")
     assert site.of(PINGER)
     assert not site.residents()
     site.guard.upgrade_guard()

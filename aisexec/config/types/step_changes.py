@@ -82,8 +82,6 @@ def _can_become(old: Component, new: Component, reloadable: Set[str]) -> bool:
     """Return True if a running step can take on a new definition."""
     if old == new:
         return True
-    if old.carries and not new.carries and old.kind is not Kind.MOUNT:
-        return False  # a guard of release 1.5.0 would still stop it last, later than other nodes expect
     first, second = (
         replace(component.setup, times=DEFAULT_TIMES, carries=False, env=()) for component in (old, new)
     )

@@ -2,8 +2,7 @@
 
 The guard kills processes and removes addresses at once. Agents, stop commands, systemd units without
 processes and unmounts take time. Each begins when the later steps of its service have ended, and all steps of
-the services that run `after` it. A guard of release 1.5.0 or 1.4.0 has two stages for the whole node instead.
-No node knows the guard of another, so a node's time allows for both orders.
+the services that run `after` it.
 """
 
 from __future__ import annotations
@@ -47,12 +46,6 @@ def _is_last(component: Component) -> bool:
     return component.carries or component.kind is Kind.CLEANUP
 
 
-def _stops_last(unit: Unit) -> bool:
-    """Return True if a command of this unit follows its unmounts, or an older guard's other commands."""
-    commands = (one for one in unit.components if one.kind not in (Kind.ADDRESS, Kind.MOUNT))
-    return any(map(_is_last, commands))
-
-
 def _is_block_mount(component: Component) -> bool:
     """Return True for a mount of a block device or an image. The guard detaches other mounts at once."""
     device, _, _, options = component.mount
@@ -67,6 +60,8 @@ class Timeouts(NamedTuple):
     """Returns an agent's stop timeout: that of its `stop` line, or else the one in its metadata."""
     without_processes: Set[str]
     """The systemd units that the guard has to stop, because killing them would not end their work."""
+    allows_old_guard: bool = False
+    """True to compute the times as release 1.13.0 does, whose guard may still be one of 1.5.0 or earlier."""
 
     def awaited(self, unit: Unit, component: Component) -> float:
         """Return the seconds for which other nodes wait for the own stop of one of a unit's components."""
@@ -78,28 +73,15 @@ class Timeouts(NamedTuple):
         return command_timeout(component)
 
 
-class Stages(NamedTuple):
-    """The seconds in which a node's guard stops everything that other nodes wait for."""
-
-    ordered: float = 0.0
-    """The time in the order of the services and their steps."""
-    first: float = 0.0
-    """The time for an older guard's first stage."""
-    last: float = 0.0
-    """The time for its second stage, which stops storage and runs `cleanup` commands."""
-
-    @property
-    def total(self) -> float:
-        """The time that suffices for any guard."""
-        return max(self.ordered, self.first + self.last)
-
-    def at_least(self, other: Stages) -> Stages:
-        """Return the longer time of each stage."""
-        return Stages(*map(max, self, other))
+def node_stop_time(cluster: Cluster, units: Sequence[Unit], timeouts: Timeouts) -> float:
+    """Return the seconds in which a node's guard stops everything that other nodes wait for."""
+    seconds = ordered_stop_time(cluster, units, timeouts)
+    return max(seconds, _two_stage_time(cluster, units, timeouts)) if timeouts.allows_old_guard else seconds
 
 
-def node_stop_stages(cluster: Cluster, needed: Set[int], units: Sequence[Unit], timeouts: Timeouts) -> Stages:
-    """Return the stop times of a node's units. `needed` has the groups that another one runs `after`."""
+def _two_stage_time(cluster: Cluster, units: Sequence[Unit], timeouts: Timeouts) -> float:
+    """Return the time of an old guard, which stops storage and runs `cleanup` after all other stops."""
+    needed = {number for group in cluster.groups for number in group.needs}
     first = last = in_turn = 0.0
     for unit in units:
         own = sum(timeouts.awaited(unit, one) for one in unit.components if not _is_last(one))
@@ -107,7 +89,7 @@ def node_stop_stages(cluster: Cluster, needed: Set[int], units: Sequence[Unit], 
         last = max(last, sum(timeouts.awaited(unit, one) for one in unit.components if _is_last(one)))
         if unit.group in needed or cluster.groups[unit.group].needs:
             in_turn += own
-    return Stages(ordered_stop_time(cluster, units, timeouts), max(first, in_turn), last)
+    return max(first, in_turn) + last
 
 
 def ordered_stop_time(cluster: Cluster, units: Sequence[Unit], timeouts: Timeouts) -> float:
@@ -145,7 +127,10 @@ def unit_stop_time(unit: Unit, needed: Set[int], timeouts: Timeouts) -> float | 
 
     Only that node knows the metadata of its own agents, and it announces one time for all of them.
     """
-    if _stops_last(unit) or not all(one.times.terminate for one in agents_of(unit)):
+    commands = (one for one in unit.components if one.kind not in (Kind.ADDRESS, Kind.MOUNT))
+    if any(_is_last(one) if timeouts.allows_old_guard else one.carries for one in commands):
+        return None  # the command waits for an unmount, or for an old guard's first stage
+    if not all(one.times.terminate for one in agents_of(unit)):
         return None
     seconds = sum((timeouts.awaited(unit, one) for one in unit.components), 0.0)
     return None if seconds and unit.group in needed else seconds

@@ -7,23 +7,15 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from aisexec.services.base.programs import (
-    RELEASE_WITH_DISK_PROBES,
-    RELEASE_WITH_MOUNT_PROBES,
-    RELEASE_WITHOUT_HANDOVER,
     Command,
     GuardLost,
     KilledForDisk,
     Mount,
     ProgramEvent,
     UnmountedForDisk,
-    is_at_least,
 )
 from aisexec.version import VERSION
 from aisexec_guard import protocol
-
-NEEDS_NEW_GUARD: Final = (
-    "needs a newer guard than that of release 1.4.0; move the services off this node and restart its daemon"
-)
 
 UNIT_NAME_MAX: Final = 255
 """systemd accepts no longer name, and only ASCII."""
@@ -123,24 +115,10 @@ class GuardRequests(ABC):
     def add_address(
         self, number: int, component: str, address: str, device: str, *, probes: bool = True
     ) -> None:
-        if self._may_be_old_guard and "%" in address:
-            problem = f"{address}: the same link-local address on a second device {NEEDS_NEW_GUARD}"
-            self._deliver_soon(protocol.Addressed(number, problem))
-            return
-        if self._may_be_old_guard and not probes:
-            self._warn(f"Probing for {address}, because address_probe = no {NEEDS_NEW_GUARD}")
-            probes = True
         self._send(protocol.AddAddress(number, component, address, device, probes))
 
     def remove_address(self, number: int, component: str, address: str) -> None:
-        if self._may_be_old_guard and "%" in address:  # it has not added the address, and cannot parse it
-            self._deliver_soon(protocol.Addressed(number, ""))
-        else:
-            self._send(protocol.RemoveAddress(number, component, address))
-
-    @property
-    def _may_be_old_guard(self) -> bool:
-        return self._release in ("", RELEASE_WITHOUT_HANDOVER)
+        self._send(protocol.RemoveAddress(number, component, address))
 
     def mount(self, number: int, component: str, mount: Mount, timeout: float) -> None:
         self._send(protocol.Mount(number, component, *mount, timeout))
@@ -149,13 +127,11 @@ class GuardRequests(ABC):
         self._send(protocol.Unmount(number, component, directory, timeout))
 
     def probe_disk(self, number: int, component: str) -> None:
-        if is_at_least(self._release, RELEASE_WITH_DISK_PROBES):
-            self._send(protocol.ProbeDisk(number, component))
+        self._send(protocol.ProbeDisk(number, component))
 
     def probe_mounts(self, number: int, component: str, earlier: list[str]) -> None:
-        if is_at_least(self._release, RELEASE_WITH_MOUNT_PROBES):
-            request = protocol.ProbeMounts(number, component, earlier)
-            self._begin(request, lambda problem: protocol.MountsProbed(number, ""))
+        request = protocol.ProbeMounts(number, component, earlier)
+        self._begin(request, lambda problem: protocol.MountsProbed(number, ""))
 
     def announce(self) -> None:
         self._send(protocol.Announce())
@@ -172,8 +148,6 @@ class GuardRequests(ABC):
         self._leaves_running = True
 
     def hand_over(self, text: str) -> None:
-        if self._release == RELEASE_WITHOUT_HANDOVER:
-            return
         try:
             self._send(protocol.HandOver(text))
         except ValueError as error:

@@ -8,9 +8,8 @@ Times are seconds on the daemon's monotonic clock (Context.now).
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
-from typing import Final, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 from aisexec_guard.check_protocol import LIFETIME as LIFETIME
 from aisexec_guard.check_protocol import RESIDENT as RESIDENT
@@ -37,22 +36,6 @@ from aisexec_guard.protocol import Stopped as Stopped
 from aisexec_guard.protocol import StopPlan as StopPlan
 from aisexec_guard.protocol import StopSettings as StopSettings
 from aisexec_guard.protocol import Watched as Watched
-
-RELEASE_WITHOUT_HANDOVER: Final = "1.4.0"
-"""The release of a guard that cannot say which it has, and keeps nothing for the next daemon."""
-
-RELEASE_WITH_STOP_PLANS: Final = (1, 6)
-"""The first release whose guard follows `StopPlan`, and frees a busy file system."""
-
-RELEASE_WITH_DISK_PROBES: Final = (1, 8)
-
-RELEASE_WITH_MOUNT_PROBES: Final = (1, 10)
-RELEASE_WITH_RESIDENT_CHECKS: Final = (1, 10)
-
-
-def is_at_least(release: str, first: tuple[int, ...]) -> bool:
-    """Return True if a guard's release is known, and is `first` or a later one."""
-    return tuple(map(int, re.findall(r"\d+", release))) >= first
 
 
 class Command(NamedTuple):
@@ -101,7 +84,7 @@ class Resumed(NamedTuple):
 
     held: tuple[Held, ...]
     is_late: bool = False
-    """True after HANDOVER_TIMEOUT without a daemon. A guard of release 1.4.0 does not tell."""
+    """True after HANDOVER_TIMEOUT without a daemon."""
 
 
 class GuardLost(NamedTuple):
@@ -177,14 +160,11 @@ class Programs(Protocol):
         """
 
     def watch_unit(self, number: int, component: str, unit: str) -> None:
-        """Watch a systemd unit. `Watched` reports its state and each change, and `Ended` its exit.
-
-        An older guard, which can outlive an upgrade, sends no event.
-        """
+        """Watch a systemd unit. `Watched` reports its state and each change, and `Ended` its exit."""
 
     def watch_link(self, number: int, address: str, device: str) -> None:
         """Watch `device`, or else the device on the network of `address`. It is assumed to work, and
-        `Watched` reports each change. An older guard sends no event.
+        `Watched` reports each change.
         """
 
     def unwatch(self, number: int) -> None:

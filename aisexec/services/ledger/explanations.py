@@ -12,7 +12,6 @@ from typing import Final
 
 from aisexec.config.types.failover_time import BOOT_TIME_MS, Loss
 from aisexec.icmap import text, u32
-from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER
 from aisexec.services.base.service import Context
 from aisexec.services.corosync.quorum import Forecast
 from aisexec.services.corosync.votequorum.view import quorum_view
@@ -420,8 +419,7 @@ class Explanations:
         # The other members are too few witnesses to continue the term, so this node must stay a witness by
         # handing its memory over to its next daemon. The members must then be a majority without the quorum
         # device, because the restart interrupts the device's vote. `wait_for_all` also applies again.
-        is_witness = self._context.machine.programs.guard_release() != RELEASE_WITHOUT_HANDOVER
-        is_witness &= stays_witness(facts.memory.charters, bool(others))
+        is_witness = stays_witness(facts.memory.charters, bool(others))
         has_quorum = not (others and self._context.options.quorum.wait_for_all)
         are_enough = all(voter_set.has_most_votes(members, with_device=False) for voter_set in voters)
         if is_witness and has_quorum and are_enough:

@@ -33,7 +33,7 @@ class GuardClient:
         own.settimeout(TIMEOUT)
         self.socket, self.lines = own, own.makefile("rb")
         self.process = subprocess.Popen(
-            [*enter, *launch("main", other.fileno(), name, record)],
+            [*enter, *launch("main", other.fileno(), name, record, "")],
             pass_fds=[other.fileno()],
             start_new_session=True,
         )

@@ -183,15 +183,6 @@ def test_own_address_that_arrives_later_is_the_source_and_survives_a_move(lab):
     lab.reaches(OWN[0])
 
 
-def test_leftovers_of_release_1_4_are_removed_without_the_own_address(lab, tmp_path):
-    for address in (*VIRTUAL[::2], *OWN):  # that release gave the first address of a subnet its full prefix
-        lab.node.ip("address", "add", address, "dev", "eth0", *LIFETIME)
-    (tmp_path / "1.json").write_text(json.dumps({"addresses": VIRTUAL[::2]}))
-    lab.guard()
-    assert addresses(lab.node) & {*VIRTUAL, *OWN} == set(OWN)
-    assert command(*lab.node.enter(["cat", "/proc/sys/net/ipv4/conf/eth0/promote_secondaries"])) == "0\n"
-
-
 @pytest.mark.parametrize("address", VIRTUAL[::2])
 def test_address_for_which_the_network_answers_needs_the_probe_turned_off(lab, address):
     lab.peer.ip("address", "add", address, "dev", "eth0", *(["nodad"] if ":" in address else []))

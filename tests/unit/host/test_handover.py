@@ -1,7 +1,5 @@
 """Tests of what a real guard carries from one executive to the next."""
 
-import socket
-from collections import namedtuple
 
 import pytest
 
@@ -10,11 +8,9 @@ from aisexec.host.guard_files import record_of
 from aisexec.services.base.programs import Clean, Resumed, Started
 from aisexec.version import VERSION
 from aisexec_guard import protocol
-from aisexec_guard.codec import decode_report
 from aisexec_guard.core.effects import Send
 from aisexec_guard.core.events import Connected, Disconnected, Tick
 from aisexec_guard.core.guard import Guard
-from aisexec_guard.kernel.executives import find_guard
 from tests.harness.shared.unit.host_programs import TIMEOUT, Service, shell
 from tests.harness.wait import wait_until
 
@@ -33,21 +29,12 @@ def leave_busy_guard(directory, ending=()):
     first.programs.close()
 
 
-def test_guard_that_does_not_know_the_request_is_adopted_without_a_text(tmp_path, monkeypatch):
-    leave_busy_guard(tmp_path)
-    monkeypatch.setattr(protocol, "Recall", namedtuple("Unknown", ()))
-    second = Service(tmp_path)
-    second.programs.close()
-    assert isinstance(second.first, Resumed)
-    assert (second.programs.handed_over, second.programs.guard_release()) == ("", "1.4.0")
-
-
 @pytest.mark.parametrize("is_same_release", [True, False])
 def test_note_lasts_while_a_guard_of_this_release_is_busy(tmp_path, monkeypatch, is_same_release):
     monkeypatch.setattr(guard_files, "RUNTIME_DIRECTORY", str(tmp_path))
     leave_busy_guard(tmp_path)
     if not is_same_release:
-        monkeypatch.setattr(protocol, "Recall", namedtuple("Unknown", ()))
+        monkeypatch.setattr("aisexec.host.programs.VERSION", "9.0.0")
     second = Service(tmp_path)
     note = second.programs.read_note()
     second.programs.close()
@@ -110,17 +97,6 @@ def test_idle_guard_waits_for_the_next_executive_and_is_replaced(tmp_path):
     assert second.programs.handed_over == "beta is off"
     assert second.first == Clean("the guard has started")
     assert old.wait(TIMEOUT) == 0
-
-
-def test_idle_guard_serves_an_executive_that_does_not_ask(tmp_path):
-    """That is a daemon of release 1.4.0, after a downgrade."""
-    old = leave_idle_guard(tmp_path)
-    sock, _ = find_guard(record_of(str(tmp_path)))
-    sock.settimeout(TIMEOUT)
-    with sock, sock.makefile("rb") as lines:
-        assert isinstance(decode_report(lines.readline()), Clean)
-        sock.shutdown(socket.SHUT_RDWR)
-    wait_until(lambda: old.poll() == 0, TIMEOUT, "the guard has dropped the text, and exits")
 
 
 @pytest.mark.parametrize(("seconds", "text"), [(1.0, "known"), (protocol.HANDOVER_TIMEOUT, "")])

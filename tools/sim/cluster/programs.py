@@ -11,7 +11,7 @@ from typing import Final, Protocol
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.config.types.wrappers import without_wrappers
 from aisexec.services.base.guard_requests import GuardRequests, disk_event
-from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER, Command, GuardLost, ProgramEvent, Resumed
+from aisexec.services.base.programs import Command, GuardLost, ProgramEvent, Resumed
 from aisexec.version import VERSION
 from aisexec_guard import protocol
 from aisexec_guard.codec import release_with_leftovers
@@ -199,7 +199,7 @@ class SimulatedPrograms(GuardRequests):
         # A guard that is executing another build answers later. The daemon keeps it, and gets no handover.
         recalled = next(answers, protocol.Recalled("", VERSION, is_busy=self.driver.is_starting))
         machine.handed_over = recalled.text
-        self._is_late = recalled.is_late and recalled.release != RELEASE_WITHOUT_HANDOVER
+        self._is_late = recalled.is_late
         record = self.driver.record.encode()
         if (recalled.release if recalled.is_busy else release_with_leftovers(record)) != VERSION:
             self._note = b""

@@ -61,7 +61,6 @@ from aisexec.services.failover.amf.messages import (
     NodeRunning,
     NodeStopping,
     NotifyAgents,
-    OldGuardMounts,
     PositionQueried,
     PositionReport,
     QueryPositions,
@@ -177,9 +176,6 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], Slots]]] = {
     ),
     DisksFree: lambda m: Slots(
         Function.CONTINUE, m.term, Kind.DISKS_FREE, m.nodeid, payload=_pack_numbers(m.instances)
-    ),
-    OldGuardMounts: lambda m: Slots(
-        Function.CONTINUE, m.ring, Kind.OLD_GUARD, payload=_pack_numbers(m.groups)
     ),
     StrayReport: lambda m: Slots(
         Function.CONTINUE, m.ring, Kind.STRAYS, len(m.unchecked), *_pack_strays(m)
@@ -534,7 +530,7 @@ _KIND_DECODERS: Final[Mapping[int, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Kind.SHUTDOWN: lambda op, _: ShutdownAnnounced(op.number, bool(op.unit)),
     Kind.SERVICES_STOPPED: lambda op, _: ServicesStopped(op.number),
     Kind.DISKS_FREE: lambda op, payload: DisksFree(op.number, op.unit, _unpack_numbers(payload)),
-    Kind.OLD_GUARD: lambda op, payload: OldGuardMounts(op.number, _unpack_numbers(payload)),
+    Kind.OLD_GUARD: lambda op, _: Continue(),  # only 1.13.0 sends it, and no table depends on its content
     Kind.FAILURES: lambda op, payload: FailuresCounted(op.unit, op.number, unpack_text(payload)),
     Kind.STRAYS: _unpack_strays,
     Kind.LEFTOVERS: _unpack_leftovers,

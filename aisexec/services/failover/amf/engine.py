@@ -36,7 +36,6 @@ from aisexec.services.failover.amf.cluster.checksums import Checksums
 from aisexec.services.failover.amf.cluster.coordinator import Coordinator
 from aisexec.services.failover.amf.cluster.failback import FailbackTimers
 from aisexec.services.failover.amf.cluster.hello import Handshake
-from aisexec.services.failover.amf.cluster.old_guards import OldGuards
 from aisexec.services.failover.amf.cluster.planned_moves import PlannedMoves
 from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
 from aisexec.services.failover.amf.cluster.restart_moves import RestartMoves
@@ -174,7 +173,6 @@ class Amf(Service):
             lambda: self._attributes.acknowledge(),
             self.settle,
         )
-        self._old_guards = OldGuards(status, local)
         self._failback = FailbackTimers(context, status, send)
         self._moves = moves = PlannedMoves(status, local, send)
 
@@ -185,7 +183,7 @@ class Amf(Service):
 
         # The status and the commands for operators.
         self.health = Observer(
-            context, status, takeover, quorum, durable, local, self._old_guards, disks, history, notices
+            context, status, takeover, quorum, durable, local, disks, history, notices
         )
         """The health model, for status, metrics and alerts."""
         self._dlm_fencing = DlmFencing(context, status, takeover)
@@ -209,7 +207,6 @@ class Amf(Service):
             coordinator=self._coordinator,
             replicas=self._replicas,
             moves=moves,
-            old_guards=self._old_guards,
             attributes=self._attributes,
             commands=self.commands,
             dlm_fencing=self._dlm_fencing,
@@ -282,7 +279,6 @@ class Amf(Service):
         self._coordinator.update()
         self._takeover.release()
         self._moves.update()
-        self._old_guards.update()
         self.checksums.update()
         if has_new_mode:
             self.on_units_changed(None)
@@ -564,7 +560,6 @@ class Amf(Service):
         # `Reports` repeats the dropped reports, with the numbers that the local units now have.
         self._reports.on_reload(table.cluster.digest)
         self._takeover.disks.on_reload()
-        self._old_guards.on_new_table()
         self._takeover.stop_times.read()
         self._fitness.load()
         self._start_checks.load()
@@ -607,7 +602,6 @@ class Amf(Service):
         self._supervisor.leftover_tracker.await_reports()
         self._handshake.on_new_ring()
         self._takeover.disks.on_new_ring(members)
-        self._old_guards.on_new_table()
         self.sync.start(ring_id.seq, trans)
 
     def sync_process(self) -> bool:

@@ -282,16 +282,6 @@ class NodeDisks(NamedTuple):
     """The absent nodes that have been in no term since they have reported these disks."""
 
 
-class OldGuardMounts(NamedTuple):
-    """Lists the groups whose mounts a guard from before release 1.6.0 holds on the sender.
-
-    Only the health model reads this report.
-    """
-
-    ring: int
-    groups: tuple[int, ...]
-
-
 class ForeignCopy(NamedTuple):
     """An exclusive disk or a virtual IP that a node has outside cluster control."""
 
@@ -750,7 +740,7 @@ AmfMessage = (
     | AdminCommand | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified
     | TableChecksum | LeftoverReport | WaitReport | MountSources | NodeDisks
     | ReplicaReport | PositionReport | StrayReport | ReloadPosition
-    | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | DiskClaims | OldGuardMounts
+    | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | DiskClaims
     | QueryPositions | PositionQueried | TargetLevel | MoveOverdue
     | ShutdownAnnounced | ServicesStopped
 )  # fmt: skip

@@ -14,7 +14,6 @@ from aisexec.services.failover.amf.api.attribute_requests import AttributeReques
 from aisexec.services.failover.amf.cluster.checksums import Checksums
 from aisexec.services.failover.amf.cluster.coordinator import Coordinator
 from aisexec.services.failover.amf.cluster.node_reports import NodeReport
-from aisexec.services.failover.amf.cluster.old_guards import OldGuards
 from aisexec.services.failover.amf.cluster.planned_moves import PlannedMoves
 from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
 from aisexec.services.failover.amf.cluster.status import NodeStatus
@@ -40,7 +39,6 @@ from aisexec.services.failover.amf.messages import (
     NodeLeaving,
     NodeRunning,
     NotifyAgents,
-    OldGuardMounts,
     PositionQueried,
     QueryPositions,
     ReleaseNode,
@@ -82,7 +80,6 @@ class Router:
     coordinator: Coordinator
     replicas: ReplicaKeeper
     moves: PlannedMoves
-    old_guards: OldGuards
     attributes: AttributeRequests
     commands: Commands
     dlm_fencing: DlmFencing
@@ -125,8 +122,6 @@ class Router:
                 self.takeover.disks.on_message(sender, message)
             case NodeDisks():
                 self.takeover.disks.unmanaged.on_report(sender, message)
-            case OldGuardMounts():
-                self.old_guards.on_report(sender, message)
             case FitnessReport():
                 self.fitness.on_delivered(message)
 

@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping
 from aisexec.config.types import step_changes
 from aisexec.config.types.cluster import Component, Group, Unit
 from aisexec.config.types.failover_time import failover_times
-from aisexec.config.types.stop_time import Stages
 from aisexec.services.base.lease import Lease
 from aisexec.services.failover.alerts.engine import Alerts
 from aisexec.services.failover.alerts.history import AlertHistory
@@ -405,7 +404,7 @@ def _amf_never_certain() -> Patches:
 
 @mutation("amf-stop-not-awaited", "a takeover does not wait for a lost node's agents", "failover replicas")
 def _amf_stop_not_awaited() -> Patches:
-    return [(StopTimes, "stages", lambda self, nodeid: Stages()), (StopTimes, "of_unit", lambda *_: 0.0)]
+    return [(StopTimes, "_configured", lambda *_: 0.0), (StopTimes, "of_unit", lambda *_: 0.0)]
 
 
 @mutation("amf-only-client-killed", "the guard does not learn a program's stop command", "one active")

@@ -12,7 +12,6 @@ from collections.abc import Callable, Set
 from math import ceil, inf
 
 from aisexec.config.types.cluster import Component, Group, Unit
-from aisexec.config.types.stop_time import Stages
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.disks import ExclusiveDisks
 from aisexec.services.failover.amf.cluster.status import NodeStatus
@@ -54,13 +53,13 @@ class Takeover:
         """
         self._releasing: set[int] = set()
         self._logged: set[int] = set()
-        self._stages = Stages()
-        """This node's announced stop times (`StopTimes.stages`).
+        self._stop_time = 0.0
+        """This node's announced stop time (`StopTimes.of_own_node`).
 
-        A reload does not lower these times while components of the old amf.conf might still run here.
+        A reload does not lower it while components of the old amf.conf might still run here.
         """
         self._digest = 0
-        """The announced checksum of those times (`StopTimes.digest`), or 0 for none."""
+        """The announced checksum of its units' times (`StopTimes.digest`), or 0 for none."""
         self._awaits_leftovers = False
         """True while this node's stop times have to allow for components of an earlier amf.conf."""
         self._workload: Counter[int] = Counter()
@@ -88,7 +87,7 @@ class Takeover:
             frozenset(table.maintenance),
             self._workload,
             {nodeid: self.stop_times.of_node(nodeid) for nodeid in hosts},
-            facts.StopTimes(ceil(1000 * self._stages.total), self._digest, ceil(1000 * self._reset_time)),
+            facts.StopTimes(ceil(1000 * self._stop_time), self._digest, ceil(1000 * self._reset_time)),
             self.wants_unleased,
             may_run_unleased,
             self.has_failed_stop,
@@ -136,14 +135,14 @@ class Takeover:
         during that period. The 0 tells the other nodes to rely only on this node's total time.
         """
         here = self._status.nodeid
-        stages = self.stop_times.own_stages()
+        stop_time = self.stop_times.of_own_node()
         digest = self.stop_times.digest(here)
         self._awaits_leftovers = not self._local.runs_as_configured
         if self._awaits_leftovers:
-            stages = stages.at_least(self._stages)
+            stop_time = max(stop_time, self._stop_time)
             if digest != self._digest:
                 digest = 0
-        self._stages = stages
+        self._stop_time = stop_time
         self._digest = digest
 
     # What the ledger has decided.

@@ -5,20 +5,12 @@ from __future__ import annotations
 from typing import Final
 
 from aisexec.config.types.cluster import Check, Component
-from aisexec.services.base.programs import RELEASE_WITH_STOP_PLANS, Command, Mount, Programs, is_at_least
+from aisexec.services.base.programs import Command, Mount
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
 
 CLUSTER_FILE_SYSTEMS: Final = ("gfs2", "ocfs2")
 """The file system types on which even stat(2) of the mount point blocks until a lost node has been fenced."""
-
-
-def frees_busy_mounts(programs: Programs) -> bool:
-    """Return True if the guard gives up an unmount only after its timeout, and after killing the users.
-
-    An older guard gives up at once, even for an open shell. That is no reason to fence its node.
-    """
-    return is_at_least(programs.guard_release(), RELEASE_WITH_STOP_PLANS)
 
 
 class MountDriver(ProcessDriver):

@@ -14,14 +14,7 @@ from __future__ import annotations
 import json
 
 from aisexec.config.types.cluster import Component
-from aisexec.services.base.programs import (
-    RELEASE_WITHOUT_HANDOVER,
-    STOP_SETTINGS,
-    STOPPER,
-    Command,
-    StopSettings,
-    describe_failure,
-)
+from aisexec.services.base.programs import STOP_SETTINGS, STOPPER, Command, StopSettings, describe_failure
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION, ProcessDriver, declared_timeout
@@ -78,14 +71,6 @@ class ProgramDriver(ProcessDriver):
         # than repeating a needless one.
         self._is_strict.setdefault(component.name, True)
         return self.take_over(component)
-
-    def readopt(self, component: Component) -> Task:
-        """Give the guard the stop command if a daemon of release 1.4.0 might have started the program.
-
-        That release did not give the guard a program's terminate command.
-        """
-        if component.terminate and self._env.host.programs.guard_release() in ("", RELEASE_WITHOUT_HANDOVER):
-            yield from self.take_over(component)
 
     def stop(self, component: Component) -> Task:
         if not component.terminate:

@@ -14,7 +14,6 @@ from aisexec.services.configuration.definitions.warning import WARNING_KEY
 from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.disk.engine import DiskMonitor
 from aisexec.services.durable.engine import Durable
-from aisexec.services.failover.amf.cluster.old_guards import OldGuards
 from aisexec.services.failover.amf.cluster.quorum_wait import are_shutdowns_announced
 from aisexec.services.failover.amf.cluster.restarts import restart_warnings
 from aisexec.services.failover.amf.cluster.status import NodeStatus
@@ -56,7 +55,6 @@ class Observer:
         quorum: Quorum,
         durable: Durable | None,
         local: LocalUnits,
-        old_guards: OldGuards,
         disks: DiskMonitor,
         history: History,
         notices: Notices,
@@ -68,7 +66,6 @@ class Observer:
         self._quorum = quorum
         self._durable = durable
         self._local = local
-        self._old_guards = old_guards
         self._disks = disks
         self._history = history
         self.notices = notices
@@ -156,7 +153,6 @@ class Observer:
             strays=status.strays,
             leftovers=status.leftovers,
             waits=status.waits,
-            old_guards=self._old_guards.nodes_with,
             history=self._history,
             wall_time=self._context.wall_time / 1e9,
             down_since=status.down_since,

@@ -62,7 +62,6 @@ def _judge(service: ServiceFacts, problems: dict[int, str]) -> Verdict:
         or role_checks.wrong_leader(view, service.group, service.active)
         # The service works, but might not survive the next failure.
         or role_checks.blocked_election(view, service.group)
-        or degraded.under_old_guard(service)
         or degraded.unprotected(service, problems)
         or unless_unsafe(service, degraded.needs_its_node(service))
         or role_checks.doubted_successor(view, service.group, service.spares)

@@ -26,28 +26,10 @@ from aisexec.services.failover.amf.table.records import MAKE_IT_A_STEP
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import has_single_active
 from aisexec_ipc.layouts.amf import Entity
-from aisexec_ipc.status.advice import Act, Advice, Step, aisctl, configure, repair_fence
+from aisexec_ipc.status.advice import Advice, configure, repair_fence
 from aisexec_ipc.status.health import Health, Release
 
 NAME_THE_PARTS: Final = configure("replace that 'unit' line in amf.conf by one for each of those units")
-
-
-def under_old_guard(service: ServiceFacts) -> Verdict | None:
-    """Return a verdict if a guard from before release 1.6.0 holds one of the service's mounts."""
-    nodes = service.view.old_guards(service.group.number)
-    if not nodes:
-        return None
-    name = service.view.named([nodes[0]])
-    reason = (
-        f"On {name}, a guard from before release 1.6.0 holds its mount. When the lease expires, that"
-        " guard can shut down the wrong file system."
-    )
-    advice = Advice.of(
-        aisctl("node", "standby", name, purpose="to replace that guard"),
-        Step(Act.RUN, (name,), argv=("systemctl", "restart", "corosync")),
-        aisctl("node", "unstandby", name),
-    )
-    return Verdict(Health.DEGRADED, reason, advice)
 
 
 def unprotected(service: ServiceFacts, problems: dict[int, str]) -> Verdict | None:

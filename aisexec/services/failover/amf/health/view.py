@@ -110,8 +110,6 @@ class View:
     """What each node may still run under an earlier amf.conf."""
     waits: Mapping[int, Mapping[int, Wait]]
     """What each member's units wait for, by group."""
-    old_guards: Callable[[int], list[int]]
-    """Returns the members on which a guard from before release 1.6.0 holds a mount of a group."""
     way_out: Callable[[int], Advice]
     """Returns the ways to end the wait for an absent node that only proof releases."""
     unadmitted: Mapping[int, Advice]

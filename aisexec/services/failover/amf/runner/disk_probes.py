@@ -35,7 +35,7 @@ class _Probe:
 
 
 class DiskProbes:
-    """Nothing waits for a reply, because an older guard sends none."""
+    """Nothing waits for a reply, because the guard may send none."""
 
     def __init__(self, env: UnitEnvironment, is_suspended: Callable[[], bool]) -> None:
         self._env = env

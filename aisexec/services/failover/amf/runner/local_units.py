@@ -21,7 +21,6 @@ from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
 from aisexec.services.failover.amf.drivers.dispatcher import Dispatcher
 from aisexec.services.failover.amf.drivers.environment import Host, Mode
-from aisexec.services.failover.amf.drivers.mount import frees_busy_mounts
 from aisexec.services.failover.amf.drivers.registry import Registry
 from aisexec.services.failover.amf.drivers.replicas import Notification
 from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
@@ -248,9 +247,8 @@ class LocalUnits:
 
     @property
     def has_failed_stop(self) -> bool:
-        """True if a failed stop is a reason to fence this node. An old guard's mount may merely be busy."""
-        steps = (record.component for record in self.inventory.stuck if record.policy.fences)
-        return any(step.kind is not Kind.MOUNT or frees_busy_mounts(self.host.programs) for step in steps)
+        """True if a failed stop is a reason to fence this node."""
+        return any(record.policy.fences for record in self.inventory.stuck)
 
     @property
     def awaiting_demotion(self) -> list[LocalUnit]:

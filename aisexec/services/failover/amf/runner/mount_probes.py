@@ -32,7 +32,7 @@ class _Probe:
 
 
 class MountProbes:
-    """Nothing waits for a reply, because an older guard sends none."""
+    """Nothing waits for a reply, because the guard may send none."""
 
     def __init__(self, env: UnitEnvironment) -> None:
         self._env = env

@@ -10,8 +10,9 @@ from typing import Final
 from aisexec.config.types.cluster import Cluster
 from aisexec.config.types.resources import address_of
 from aisexec.config.types.wrappers import PING
-from aisexec.services.base.programs import RELEASE_WITH_RESIDENT_CHECKS, Programs, Ran, is_at_least
+from aisexec.services.base.programs import Programs, Ran
 from aisexec.services.failover.amf.limits import TEXT_MAX
+from aisexec.version import VERSION
 from aisexec_guard.check_protocol import EVERY, FAILURE, NO_ANSWER, RESIDENT, TIMEOUT, VIRTUAL_IPS
 from aisexec_guard.protocol import PINGER
 
@@ -42,8 +43,8 @@ def is_own(argv: tuple[str, ...]) -> bool:
 
 
 def can_be_resident(argv: tuple[str, ...], programs: Programs) -> bool:
-    """Return True if both the command and the running guard count the timeout for each test."""
-    return is_own(argv) and is_at_least(programs.guard_release(), RELEASE_WITH_RESIDENT_CHECKS)
+    """Return True for an own check, unless the guard has yet to upgrade and might not time single tests."""
+    return is_own(argv) and programs.guard_release() == VERSION
 
 
 def repeat_variables(failure: str, period: float, timeout: float, *, is_resident: bool) -> dict[str, str]:

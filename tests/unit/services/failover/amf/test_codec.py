@@ -7,7 +7,14 @@ import pytest
 from aisexec.config.types.mount_units import MountKind
 from aisexec.config.types.resources import UNKNOWN_KEY
 from aisexec.services.base.service import AnomalyError
-from aisexec.services.failover.amf.codec import decode, decode_stamp, encode, pack_entry, unpack_entries
+from aisexec.services.failover.amf.codec import (
+    check_kind,
+    decode,
+    decode_stamp,
+    encode,
+    pack_entry,
+    unpack_entries,
+)
 from aisexec.services.failover.amf.header import AMF_OP, Function
 from aisexec.services.failover.amf.messages import (
     AdminCommand,
@@ -48,7 +55,6 @@ from aisexec.services.failover.amf.messages import (
     NodeRunning,
     NodeStopping,
     NotifyAgents,
-    OldGuardMounts,
     PositionQueried,
     PositionReport,
     QueryPositions,
@@ -207,7 +213,7 @@ def test_message_round_trips_through_the_released_encoding(message, text):
 
 
 NEW_MESSAGES = [
-    Keep(8, (0, 3)), NodeStopping(8), DisksFree(2**62, 3, (0, 3)), OldGuardMounts(8, (1,)),
+    Keep(8, (0, 3)), NodeStopping(8), DisksFree(2**62, 3, (0, 3)),
     QueryPositions(2), PositionQueried(3), TargetLevel(3), MoveOverdue(3, 17),
     ShutdownAnnounced(8, takes_quorum=True), ShutdownAnnounced(8, takes_quorum=False), ServicesStopped(8),
 ]  # fmt: skip
@@ -241,6 +247,15 @@ def test_role_in_a_switchover_is_sent(role, remembers):
     message = ReplicaReport(7, 2, (RecordStatus(3, 4, True, remembers, switchover=role),))
     data = encode(message, TIME, DIGEST)
     assert decode(Function.CONTINUE, data) == message
+
+
+def test_report_of_an_old_guard_from_the_previous_release_is_no_anomaly():
+    data = bytes.fromhex(
+        "08001700000000003c000000000000000100000000000000020000000000000008000000000000003900000000000000"
+        "000000000000000001000000"
+    )
+    check_kind(Function.CONTINUE, data)
+    assert decode(Function.CONTINUE, data) == Continue()
 
 
 def test_every_message_type_has_a_released_encoding():
