@@ -518,6 +518,18 @@ def test_shutdown_waits_through_a_slow_synchronisation(monkeypatch):
     cluster.assert_no_harm()
 
 
+def test_wait_does_not_outlast_an_endless_synchronisation(monkeypatch):
+    monkeypatch.setattr(quorum_wait, "SYNC_WAIT_MAX", 4.0)
+    monkeypatch.setattr(quorum_wait, "HANDOVER_WAIT_MAX", 3.0)
+    cluster = Servers(needs=150.0)
+    cluster.begin_wait("gamma")
+    cluster.node("alpha").slow_sync.hold(Ckpt.id, 100)
+    cluster.engine("alpha").context.form_new_ring()
+    assert not cluster.exits("beta", within=5)
+    assert cluster.exits("beta", within=4)
+    assert cluster.logged("Shutdown continues, because no service has made progress") == ["beta"]
+
+
 # Where nothing changes.
 
 

@@ -1,7 +1,8 @@
 """Compare two commits by the traces of simulated tests and seeds, and show the first difference.
 
-A trace has every AMF message and every request to a guard, with its virtual time. The exit status is 0 if all
-traces are equal, 1 if some differ or exist in only one commit, and 2 if nothing could be compared.
+A trace has every AMF message, every request to a guard and the steps of each daemon's exit, with their
+virtual times. The exit status is 0 if all traces are equal, 1 if some differ or exist in only one commit, and
+2 if nothing could be compared.
 """
 
 from __future__ import annotations

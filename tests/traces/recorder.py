@@ -1,8 +1,8 @@
 """Records the traces of the tree in the current directory. It reads its order as JSON from standard input.
 
 This file runs as a script in the trees of other commits, so it imports nothing from its own checkout.
-A trace has a line for each AMF message and each request to a guard, with its virtual time, and ends with the
-result. The part of a line after a tab only explains it, and is not compared.
+A trace has a line for each AMF message, each request to a guard and each step of a daemon's exit, with its
+virtual time, and ends with the result. The part of a line after a tab only explains it, and is not compared.
 """
 
 from __future__ import annotations
@@ -21,6 +21,9 @@ import pytest
 
 VARYING = re.compile(r"(?<= at )0x[0-9a-f]+|/pytest-of-[^/]+/pytest-\d+/[^/']+")
 """Addresses of objects and temporary directories differ between two runs."""
+
+EXIT_LINES = ("Shutdown", "Stopping after", "Restarting although")
+"""The beginnings of the log lines about the waits of an exit."""
 
 INTERRUPTED = 130
 """The simulator's exit status after Ctrl-C or SIGTERM."""
@@ -53,6 +56,27 @@ def install_hooks() -> None:
         return handle(self, event, now)
 
     codec.encode, guard.handle = traced_encode, traced_handle  # type: ignore[attr-defined]
+    trace_exits(importlib.import_module("aisexec.node.executive").Executive)
+
+
+def trace_exits(executive: Any) -> None:
+    prepare_leave, leave, emit = executive.prepare_leave, executive.leave, executive.emit
+
+    def traced_prepare_leave(self: Any, now: float) -> object:
+        lines.append(f"node {self.nodeid} prepares to leave at {now!r}")
+        return prepare_leave(self, now)
+
+    def traced_leave(self: Any, now: float) -> None:
+        lines.append(f"node {self.nodeid} leaves at {now!r}")
+        leave(self, now)
+
+    def traced_emit(self: Any, effect: Any) -> None:
+        if type(effect).__name__ == "Log" and effect.text.startswith(EXIT_LINES):
+            lines.append(f"node {self.nodeid} logs at {self.now!r}: {effect!r}")
+        emit(self, effect)
+
+    executive.prepare_leave, executive.leave = traced_prepare_leave, traced_leave
+    executive.emit = traced_emit
 
 
 def take(result: str) -> str:
