@@ -283,6 +283,11 @@ class Executive(NodeState):
         return any(service.is_stopping_processes for service in self.services.values())
 
     @property
+    def stop_scale(self) -> float:
+        """The factor for the times that an exit gives local processes to stop. The simulator lowers it."""
+        return 1.0
+
+    @property
     def has_unsent(self) -> bool:
         """True while messages wait for the token."""
         return self.totem.packer.staged or self.totem.frames_waiting() > 0 or self._behind_barrier.waiting

@@ -32,19 +32,9 @@ LEAVE_POLL = 0.01
 class Leaving:
     """A shutdown in progress. The driver calls `Executive.leave` once it is over."""
 
-    def __init__(
-        self,
-        executive: Executive,
-        now: float,
-        programs_end_timeout: float | None = None,
-        *,
-        awaits_transfers: bool = True,
-    ) -> None:
-        """A simulation can set `programs_end_timeout`, which no stop timeout then extends."""
+    def __init__(self, executive: Executive, now: float, *, awaits_transfers: bool = True) -> None:
         self._executive = executive
         self._last_copy = LastCopy(executive, now) if awaits_transfers else None
-        self._programs_end_timeout = programs_end_timeout or PROGRAMS_END_TIMEOUT
-        self._is_timeout_fixed = programs_end_timeout is not None
         self._may_extend = True
         self._is_announced = self._sends = self._waits = False
         self._programs_until = self._flush_until = self._catch_up_until = inf
@@ -61,7 +51,7 @@ class Leaving:
             self._write_until = inf
         elif not self._is_announced:
             self._is_announced, self._sends = True, self._executive.prepare_leave(now)
-            self._programs_until = now + self._programs_end_timeout
+            self._programs_until = now + PROGRAMS_END_TIMEOUT * self._executive.stop_scale
             self._flush_until = now + LEAVE_FLUSH_TIMEOUT
 
     def _must_wait(self, now: float) -> bool:
@@ -100,11 +90,10 @@ class Leaving:
 
     def _programs_deadline(self, now: float) -> float:
         """Return the time at which the daemon exits although processes are still stopping."""
-        if self._is_timeout_fixed:
-            return self._programs_until
+        scale = self._executive.stop_scale
         services = self._executive.services.values()
         if self._may_extend and now >= self._programs_until:
             self._may_extend = False
-            self._programs_until += max(service.stop_timeout for service in services)
+            self._programs_until += max(service.stop_timeout for service in services) * scale
         progressed_at = max(service.last_stop_progress() for service in services)
-        return max(self._programs_until, progressed_at + PROGRAMS_END_TIMEOUT)
+        return max(self._programs_until, progressed_at + PROGRAMS_END_TIMEOUT * scale)

@@ -135,16 +135,9 @@ class Runner:
         self.executive.start(self._now())
         self.carry_out()
 
-    def leave(
-        self,
-        then: Callable[[], object],
-        programs_end_timeout: float | None = None,
-        *,
-        awaits_transfers: bool = True,
-    ) -> None:
+    def leave(self, then: Callable[[], object], *, awaits_transfers: bool = True) -> None:
         """Hand over what the other nodes need from this one, leave the ring, and then call `then`."""
-        now = self._now()
-        leaving = Leaving(self.executive, now, programs_end_timeout, awaits_transfers=awaits_transfers)
+        leaving = Leaving(self.executive, self._now(), awaits_transfers=awaits_transfers)
         self._leave_when_over(leaving, then)
 
     def _leave_when_over(self, leaving: Leaving, then: Callable[[], object]) -> None:

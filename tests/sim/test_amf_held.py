@@ -185,7 +185,7 @@ def test_lasting_failures_are_alerted_without_quorum():
 def shut_down(cluster, seconds):
     """Shut alpha down. Its service `slow` needs that many seconds to stop."""
     node = cluster.node("alpha")
-    node.programs_end_timeout = None
+    node.stop_scale = 1.0
     node.guard.inject("stuck", "slow", seconds)
     node.leave()
 

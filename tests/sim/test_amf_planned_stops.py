@@ -51,7 +51,7 @@ def runs_on(cluster):
 
 
 def shut_down(cluster):
-    cluster.node("alpha").programs_end_timeout = None
+    cluster.node("alpha").stop_scale = 1.0
     cluster.node("alpha").leave()
 
 

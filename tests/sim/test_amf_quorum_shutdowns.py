@@ -65,7 +65,7 @@ class Servers(Failover):
         super().__init__(text, nodes, keys, **more)
         self.hosts = NAMES[:nodes]
         for name in self.hosts:
-            self.node(name).programs_end_timeout = None
+            self.node(name).stop_scale = 1.0
             self.unit(name).stop_time = needs
             self.unit(name, "shop").stop_time = shop_needs
             self.unit(name).stop_timeout = self.unit(name, "shop").stop_timeout = "15min"
@@ -249,7 +249,7 @@ def test_wait_lasts_while_a_callback_is_within_its_timeout():
     cluster.pass_time(2)
     component.hangs = True
     for name in ("gamma", "beta"):
-        cluster.node(name).programs_end_timeout = None
+        cluster.node(name).stop_scale = 1.0
         cluster.node(name).leave()
     assert not cluster.wait(lambda: not cluster.running("server"), HANDOVER_WAIT_MAX + 15)
     component.hangs = False

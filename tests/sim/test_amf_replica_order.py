@@ -72,7 +72,7 @@ class Database:
 
     def shut_down(self, *names):
         for name in names:
-            self.cluster.node(name).programs_end_timeout = None
+            self.cluster.node(name).stop_scale = 1.0
             self.cluster.node(name).leave()
             self.work(WRITE_INTERVAL)
 

@@ -131,7 +131,7 @@ def lost_node(scenario, disturbance):
 
 def shutdown(scenario, disturbance):
     cluster, alpha = scenario.cluster, scenario.cluster.node("alpha")
-    began, alpha.programs_end_timeout = cluster.now, None
+    began, alpha.stop_scale = cluster.now, 1.0
     alpha.guard.inject("stuck", "mail", 1)
     alpha.guard.inject("stuck", "slow", 7)
     alpha.leave()
@@ -209,7 +209,7 @@ def test_service_does_not_fail_back_to_a_node_that_is_shutting_down(reloader):
     assert cluster.runs("slow", "gamma")
     assert cluster.runs("web", "gamma")
     gamma = cluster.node("gamma")
-    gamma.programs_end_timeout = None
+    gamma.stop_scale = 1.0
     gamma.guard.inject("stuck", "slow", 5)
     gamma.leave()
     assert cluster.runs("web", "beta", within=0.5)

@@ -40,7 +40,7 @@ class Slow(Failover):
         self.begun = []
         self.finished = []
         for node in self.nodes.values():
-            node.programs_end_timeout = None
+            node.stop_scale = 1.0
         self.start()
         self.pass_time(5)
 

@@ -128,7 +128,7 @@ def test_shutdown_of_a_dependency_waits_for_the_repeated_check():
     cluster.node("alpha").guard.inject("ill", "db", 1000)
     runners = cluster.engine().local.runners.values()
     assert cluster.wait(lambda: any(runner.unit.checks.problems for runner in runners), 12)
-    cluster.node("beta").programs_end_timeout = None  # the real daemon's limit
+    cluster.node("beta").stop_scale = 1.0  # the real daemon's limit
     cluster.node("beta").leave()
     assert not cluster.wait(lambda: not cluster.running("base"), 45)
     actions = [action.action for health in cluster.health("gamma").services for action in health.actions]

@@ -246,7 +246,7 @@ def test_shutdown_waits_for_stop_timeouts_but_not_for_a_failed_stop(monkeypatch,
     assert cluster.wait(lambda: cluster.running("shop", "Shop"), 20)
     cluster.pass_time(1)
     alpha, began = cluster.node("alpha"), cluster.now
-    alpha.programs_end_timeout = None
+    alpha.stop_scale = 1.0
     if is_stuck:
         alpha.guard.inject("stuck", "shop", 1000)
     else:

@@ -15,6 +15,7 @@ from aisexec.diagnostics._timing import Timing
 from aisexec.icmap import u32
 from aisexec.node.effects import NodesLearned, ReadConfiguration, Shutdown, WriteJournal
 from aisexec.node.executive import ExecutiveOptions
+from aisexec.node.leaving import PROGRAMS_END_TIMEOUT
 from aisexec.services.base.links import Links
 from aisexec.services.base.machine import DiskAge, Pace
 from aisexec.services.base.programs import ProgramEvent
@@ -96,8 +97,8 @@ SCALED = ("token", "token_retransmit", "hold", "join", "consensus", "merge", "do
 DEVICE_PID = 1
 """The pid of the quorum device."""
 
-PROGRAMS_END_TIMEOUT = 10.0
-"""Seconds that a leaving node waits for its programs to stop. It is shorter than in production."""
+STOP_SCALE = 1 / 6
+"""A leaving node waits for its programs by production's rules, but only for this fraction of each time."""
 
 
 class NoCollector:
@@ -163,8 +164,8 @@ class Node:
         self._boots_at = -inf
         self.leaving = False
         """True while the node is shutting down cleanly."""
-        self.programs_end_timeout: float | None = PROGRAMS_END_TIMEOUT
-        """With None, the node waits for as long as in production."""
+        self.stop_scale = STOP_SCALE
+        """With 1, the node waits for as long as in production."""
         self._starts_again = self._waits_for_journal = False
         self._away: float | None = None
         self.synchronised_since = 0.0
@@ -313,7 +314,7 @@ class Node:
 
         def leave() -> None:
             self._lingers_until = self.world.now + lingering
-            self.runner.leave(partial(self._on_left, self.local(self.now)), self.programs_end_timeout)
+            self.runner.leave(partial(self._on_left, self.local(self.now)))
 
         self.process.do(leave)
 
@@ -333,7 +334,8 @@ class Node:
         known_at = self.common(asked_at) - self.settings.token
         has_vote = any(peer._has_device_voted_since(known_at) for peer in peers if peer is not self)
         is_needed = takes_quorum(own, others, with_device=has_vote)
-        if is_intact and waited < (self.programs_end_timeout or inf) and is_needed:
+        is_cut_short = self.stop_scale < 1 and waited >= PROGRAMS_END_TIMEOUT * self.stop_scale
+        if is_intact and is_needed and not is_cut_short:
             running = (name for peer in peers if peer is not self for name in peer._stoppable_components())
             own.record_shutdown(TookQuorum(tuple(running)))
         self._end("leave")
@@ -374,7 +376,7 @@ class Node:
         if not isinstance(amf, Amf) or amf.status.lifecycle is Lifecycle.LEFT:
             return False
         has_failed = bool(amf.local.inventory.stuck) or self.guard.has_failed_stop
-        return has_failed or amf.table.is_in_maintenance(self.nodeid) or self.programs_end_timeout is not None
+        return has_failed or amf.table.is_in_maintenance(self.nodeid) or self.stop_scale < 1
 
     def _end(self, how: str) -> None:
         self.executive.update_maintenance()  # the last delivered message may have ended maintenance

@@ -79,6 +79,7 @@ class WatchedNode(Protocol):
     synchronised_since: float
     up: bool
     paused: bool
+    stop_scale: float
 
     @property
     def world(self) -> World: ...
@@ -341,6 +342,10 @@ class WatchedExecutive(Executive):
     @property
     def is_stopping_processes(self) -> bool:
         return self.node.programs_stopping or super().is_stopping_processes
+
+    @property
+    def stop_scale(self) -> float:
+        return self.node.stop_scale
 
     def _reached(self, *, synchronised: bool) -> None:
         # Emitted as an event, so that it is ordered with the clients' events.

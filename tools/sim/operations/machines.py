@@ -29,7 +29,7 @@ class ConfiguredNode(Node):
         self.is_destroyed = self.is_full = False
         self.filled_at = -inf
         """The time at which the disk last became full."""
-        self.powered, self.programs_end_timeout = False, None
+        self.powered, self.stop_scale = False, 1.0
         self.on_installed: Callable[[], None] = lambda: None
 
     @property

@@ -81,7 +81,7 @@ class RehearsedCluster(Network):
         }
         for nodeid, node in self.nodes.items():
             node.options = subject.options[nodeid]
-            node.programs_end_timeout = None
+            node.stop_scale = 1.0
             node.guard.software = RehearsedSoftware(node, self, components)
         if options.quorum.device is not None:
             self.arbiter = Qnetd(options.quorum.device, self._reaches_outside)
