@@ -22,6 +22,7 @@ from aisexec.diagnostics.log import Logger
 from aisexec.diagnostics.refusal import log_refusal
 from aisexec.diagnostics.sampling import Sampler
 from aisexec.exit_codes import ExitCode
+from aisexec.exit_limits import STOP_EXTENSION, STOP_PROGRESS_INTERVAL
 from aisexec.host.daemon import DaemonError, Startup, go_to_background
 from aisexec.host.disk_wait import logging_disk_wait
 from aisexec.host.early_signals import RESTART_SIGNAL, STOP_SIGNALS, defer_stop_signals
@@ -142,12 +143,6 @@ def _run(
 
 
 Log = Callable[[int, str], None]
-
-STOP_PROGRESS_INTERVAL = 1.0
-"""The seconds between two reports to systemd that a shutdown is still stopping services."""
-
-STOP_EXTENSION = 30.0
-"""The seconds for which each of those reports keeps systemd from killing the daemon."""
 
 
 def _serve(

@@ -18,29 +18,22 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from aisexec.exit_limits import (
+    DAEMON_ANSWER_TIMEOUT,
+    DEVICE_TIMEOUT,
+    EXIT_INTERVAL,
+    JOB_INTERVAL,
+    ORPHAN_TIMEOUT,
+)
+
 DAEMON: Final = "corosync.service"
 DEVICE: Final = "corosync-qdevice.service"
 
 SIGNALS: Final[Mapping[str, signal.Signals]] = {"stop": signal.SIGTERM, "restart": signal.SIGRTMIN}
 """The signal that the daemon gets for each type of job that stops a unit, as in etc/corosync.service."""
 
-JOB_INTERVAL: Final = 0.2
-"""The seconds between two queries of systemd."""
-
-EXIT_INTERVAL: Final = 0.02
-"""The seconds between two tests for a process's exit. The lease runs meanwhile if the daemon restarts."""
-
 IDLE_QUERIES_MAX: Final = 10
 """After this many queries in which no other unit is stopping, the remaining jobs wait for the device."""
-
-ANSWER_TIMEOUT: Final = 10.0
-"""The seconds after which a daemon that has not begun to stop is left to systemd."""
-
-DEVICE_TIMEOUT: Final = 90.0
-"""The seconds after which a device that ignores SIGTERM is killed. It is systemd's default."""
-
-ORPHAN_TIMEOUT: Final = 1.0
-"""The same for a device whose daemon has exited. It has no vote to withdraw, and must not delay a restart."""
 
 
 class Job(NamedTuple):
@@ -92,7 +85,7 @@ def _stop_daemon(host: Host) -> bool:
         return False
     host.kill(pid, SIGNALS[job.kind])
     host.kill(pid, signal.SIGCONT)
-    deadline = host.now() + ANSWER_TIMEOUT
+    deadline = host.now() + DAEMON_ANSWER_TIMEOUT
     while not _exits(host, pid, JOB_INTERVAL):
         if _daemon_property(host, "ActiveState") == "deactivating":
             return _exits(host, pid, float("inf"))

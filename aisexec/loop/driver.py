@@ -12,6 +12,7 @@ import gevent.event
 from aisexec.diagnostics._timing import Timing
 from aisexec.diagnostics.counters import flatten
 from aisexec.exit_codes import ExitCode
+from aisexec.exit_limits import DRAIN_TIME
 from aisexec.icmap import Icmap
 from aisexec.journal.steps import Step
 from aisexec.loop._kernel import Kernel
@@ -27,9 +28,6 @@ from aisexec.services.base.programs import ProgramEvent
 from aisexec.totem.types import LOG_NOTICE
 from aisexec.turn.runner import Loop, Runner
 from aisexec_ipc.server.server import Server
-
-DRAIN_TIME = 0.25
-"""The seconds that clients get at shutdown to read the events already sent to them."""
 
 
 class Storage(Protocol):

@@ -11,11 +11,12 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from aisexec.diagnostics._timing import Timing
+from aisexec.exit_limits import LEAVE_POLL
 from aisexec.net._transport import FrameTransport
 from aisexec.net.limits import TURN_MAX
 from aisexec.node.effects import ExecutiveEffect
 from aisexec.node.executive import Executive
-from aisexec.node.leaving import LEAVE_POLL, Leaving
+from aisexec.node.exit.stages import Leaving
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.totem.types import RingId
 from aisexec.turn import _turn

@@ -22,8 +22,8 @@ REPORTS = 10
 SHORT_LIMIT = """
 import sys
 if "-f" in sys.orig_argv:
-    import aisexec.node.leaving
-    aisexec.node.leaving.PROGRAMS_END_TIMEOUT = 3.0
+    import aisexec.exit_limits
+    aisexec.exit_limits.PROGRAMS_END_TIMEOUT = 3.0
     open(__file__ + ".used", "w").close()
 """
 

@@ -7,8 +7,8 @@ from itertools import count
 import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
-from aisexec.node.last_copy import LastCopy
-from aisexec.services.failover.amf.cluster import restart_moves
+from aisexec.node.exit.transfers import Transfers
+from aisexec.services.failover.amf.cluster.exit import restart_moves
 from aisexec.services.failover.amf.engine import Amf
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.services.amf import program
@@ -161,7 +161,7 @@ def test_restart_moves_nothing_without_quorum():
 def test_move_follows_the_wait_for_a_transfer(monkeypatch):
     cluster = started()
     with monkeypatch.context() as patch:
-        patch.setattr(LastCopy, "must_wait", lambda *_: True)
+        patch.setattr(Transfers, "must_wait", lambda *_: True)
         cluster.node("alpha").restart(AWAY)
         cluster.pass_time(1)
         assert serving(cluster) == "alpha"

@@ -2,8 +2,8 @@
 
 import pytest
 
-from aisexec.services.failover.amf.replica.receipt import GAIN_WAIT_MAX, RETRY_TIME
-from aisexec.services.failover.amf.table.last_position import RECEIPT_WAIT_MAX, last_position
+from aisexec.exit_limits import GAIN_WAIT_MAX, POSITION_RETRY_TIME, RECEIPT_WAIT_MAX
+from aisexec.services.failover.amf.table.last_position import last_position
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.database import Link
 from tests.harness.shared.sim.databases import databases
@@ -295,7 +295,7 @@ def test_daemon_that_is_killed_during_the_wait_loses_no_row(agent):
 def test_primary_whose_query_fails_is_succeeded_as_after_a_loss(agent):
     with databases(2, agent) as cluster:
         cluster["node1"].query_error = "Too many connections"
-        assert begin_shutdown(cluster) < RETRY_TIME + 4
+        assert begin_shutdown(cluster) < POSITION_RETRY_TIME + 4
         assert cluster.wait_for_primary(10) == "node2"
 
 

@@ -8,14 +8,15 @@ from itertools import pairwise, permutations
 import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
+from aisexec.exit_limits import COMMIT_MARGIN, HANDOVER_WAIT_MAX
 from aisexec.host import qdevice_unit
 from aisexec.icmap import u8, u32
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.failover.amf.admin.what_if import STOPS_FIRST
-from aisexec.services.failover.amf.cluster import quorum_wait
+from aisexec.services.failover.amf.cluster.exit import last_vote as vote_wait
 from aisexec.services.failover.amf.drivers.environment import Mode
-from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX, SLOW_ACTION_TIME
+from aisexec.services.failover.amf.limits import SLOW_ACTION_TIME
 from aisexec.services.ledger import changes
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health, NodeState
@@ -259,7 +260,7 @@ def test_wait_lasts_while_a_callback_is_within_its_timeout():
 
 
 def test_wait_lasts_through_stops_that_are_too_short_to_be_reported(monkeypatch):
-    monkeypatch.setattr(quorum_wait, "HANDOVER_WAIT_MAX", 3.0)
+    monkeypatch.setattr(vote_wait, "HANDOVER_WAIT_MAX", 3.0)
     names = [f"link{number}" for number in range(10)]
     pairs = pairwise(["db", *names])
     chain = (service(name, f"unit = {name}.service", f"after = {ahead}") for ahead, name in pairs)
@@ -519,8 +520,8 @@ def test_shutdown_waits_through_a_slow_synchronisation(monkeypatch):
 
 
 def test_wait_does_not_outlast_an_endless_synchronisation(monkeypatch):
-    monkeypatch.setattr(quorum_wait, "SYNC_WAIT_MAX", 4.0)
-    monkeypatch.setattr(quorum_wait, "HANDOVER_WAIT_MAX", 3.0)
+    monkeypatch.setattr(vote_wait, "SYNC_WAIT_MAX", 4.0)
+    monkeypatch.setattr(vote_wait, "HANDOVER_WAIT_MAX", 3.0)
     cluster = Servers(needs=150.0)
     cluster.begin_wait("gamma")
     cluster.node("alpha").slow_sync.hold(Ckpt.id, 100)
@@ -668,7 +669,7 @@ def test_services_stop_in_order_if_the_awaited_commit_does_not_come(monkeypatch)
     cluster = shrunk_to_a_pair()
     monkeypatch.setattr(changes, "is_stored", lambda *_: False)
     cluster.begin_wait()
-    assert cluster.exits("beta", within=10 + quorum_wait.COMMIT_MARGIN + SAVE_TIME)
+    assert cluster.exits("beta", within=10 + COMMIT_MARGIN + SAVE_TIME)
     cluster.assert_no_harm()
     assert not cluster.active()
 

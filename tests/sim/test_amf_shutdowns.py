@@ -4,8 +4,8 @@ from itertools import pairwise
 
 import pytest
 
-from aisexec.node.leaving import PROGRAMS_END_TIMEOUT
-from aisexec.services.failover.amf.cluster import successors
+from aisexec.exit_limits import PROGRAMS_END_TIMEOUT
+from aisexec.services.failover.amf.cluster.exit import successors
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.agents import is_agent_action

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
+from aisexec.exit_limits import PROGRAMS_END_TIMEOUT
 from aisexec.icmap import text
-from aisexec.node.leaving import PROGRAMS_END_TIMEOUT
 from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.ledger.charter import Charter, Charters, Voters
 from aisexec.services.ledger.facts import Facts, Memory, Ring

@@ -5,7 +5,7 @@ from aisexec.node.executive import Executive
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.durable.engine import Durable
-from aisexec.services.failover.amf.cluster import exit_waits
+from aisexec.services.failover.amf.cluster.exit import waits
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.totem.stack import Totem
 from tests.harness.shared.sim.alerts import sent, started
@@ -60,7 +60,7 @@ def test_exit_for_a_restart_waits_briefly_for_undelivered_messages(monkeypatch):
 
 def test_exit_for_a_restart_waits_five_seconds_for_work_that_does_not_begin(monkeypatch):
     cluster = started(WEB)
-    monkeypatch.setattr(exit_waits, "_has_work_ahead", lambda _: True)
+    monkeypatch.setattr(waits, "_has_work_ahead", lambda _: True)
     cluster.node("alpha").restart(away=0.3)
     assert_exits_after(cluster, "alpha", 5.0)
 

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 import pytest
 
-from aisexec.node.last_copy import SETTLE_TIMEOUT
+from aisexec.exit_limits import SETTLE_TIMEOUT
 from aisexec.services.base.part_sender import PartSender
 from aisexec.services.data.msg import merge_delays, transfer
 from aisexec.services.data.msg.codec import Function

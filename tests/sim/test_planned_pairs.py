@@ -6,7 +6,7 @@ from math import inf
 
 import pytest
 
-from aisexec.services.failover.amf.cluster.exit_waits import ExitWaits
+from aisexec.services.failover.amf.cluster.exit.waits import ExitWaits
 from aisexec.services.failover.amf.drivers import planned_stop
 from aisexec.services.failover.amf.table.state import Table
 from libais.ocf import command

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aisexec.node import last_copy
+from aisexec.node.exit import transfers
 from aisexec.services.corosync.cfg import engine as cfg
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.data.evt.engine import Evt
@@ -190,7 +190,7 @@ def test_slow_stop_waits_for_a_node_that_has_restarted_meanwhile():
 
 @pytest.mark.tier("ci")
 def test_slow_stop_waits_for_each_synchronisation_afresh(monkeypatch):
-    monkeypatch.setattr(last_copy, "SYNC_TIMEOUT", 1.0)
+    monkeypatch.setattr(transfers, "SYNC_TIMEOUT", 1.0)
     simulation = simulate(TWO + VOLATILE + "5 leave 1\n6.5 slow 1 0.01 2\n7 start 1\n10 start 2\nheal 11\n")
     network, node = simulation.network, simulation.network.nodes[2]
 
@@ -255,7 +255,7 @@ def test_stop_does_not_wait_for_a_failing_disk():
 
 @pytest.mark.tier("ci")
 def test_wait_ends_at_its_bound_and_logs_the_consequence(monkeypatch, log):
-    for module in (last_copy, rolling_restart):
+    for module in (transfers, rolling_restart):
         monkeypatch.setattr(module, "TRANSFER_TIMEOUT", 3.0)
     steps = "2 slow-data 1 1\n5 restart 1 0.1\n6 restart 2 0.1\nheal 12\n"
     simulation = simulate(TWO + STORE + steps)

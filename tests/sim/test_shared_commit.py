@@ -4,8 +4,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from aisexec.exit_limits import WRITE_TIMEOUT
 from aisexec.node.executive import Executive
-from aisexec.node.leaving import WRITE_TIMEOUT
 from aisexec.services.data.msg.persistence import Persistence
 from aisexec.services.durable.engine import Durable
 from aisexec.services.durable.writer import DEFERRAL_MAX, Writer

@@ -3,8 +3,8 @@
 import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
+from aisexec.exit_limits import SYNC_WAIT
 from aisexec.icmap import text, u32
-from aisexec.services.failover.amf.cluster.exit_waits import SYNC_WAIT
 from aisexec.totem import wire
 from aisexec_ipc.status.advice import WAIT, Act
 from aisexec_ipc.status.health import Health

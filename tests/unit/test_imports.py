@@ -25,7 +25,10 @@ BORDER = {
 }
 """The IPC modules that both the daemon's services and their clients need."""
 
-SHARED = {"aisexec.exit_codes", "aisexec.icmap", "aisexec.limits", "aisexec_ipc.ratelimit", "aisexec.version"}
+SHARED = {
+    "aisexec.exit_codes", "aisexec.exit_limits", "aisexec.icmap", "aisexec.limits", "aisexec_ipc.ratelimit",
+    "aisexec.version",
+}
 
 UNIT_DEFINITION = {"aisexec_guard.core.unit_members", "aisexec_guard.core.unit_names"}
 
@@ -129,6 +132,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     },
     # Leaf modules that any package of aisexec may import.
     "aisexec.exit_codes": set(),
+    "aisexec.exit_limits": set(),
     "aisexec.limits": set(),
     "aisexec.options": set(),
     "aisexec.version": set(),

@@ -472,7 +472,7 @@ class Service:
         """Handle the result of a request to `Context.machine.programs`."""
 
     def replicas(self) -> Iterator[Replicas]:
-        """Yield which members have the service's data, if there is any. See aisexec.node.last_copy."""
+        """Yield which members have the service's data, if there is any. See aisexec.node.exit.transfers."""
         return iter(())
 
     @property

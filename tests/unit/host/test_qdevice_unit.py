@@ -7,8 +7,9 @@ from math import inf
 
 import pytest
 
+from aisexec.exit_limits import DAEMON_ANSWER_TIMEOUT, DEVICE_TIMEOUT, ORPHAN_TIMEOUT
 from aisexec.host import qdevice_unit
-from aisexec.host.qdevice_unit import ANSWER_TIMEOUT, DAEMON, DEVICE, DEVICE_TIMEOUT, ORPHAN_TIMEOUT
+from aisexec.host.qdevice_unit import DAEMON, DEVICE
 
 DAEMON_PID, DEVICE_PID = 100, 200
 CLIENT = r"my\x2dclient.service"
@@ -103,7 +104,7 @@ def test_cancelled_stop_leaves_the_daemon_running():
 
 
 def test_daemon_that_hangs_is_left_to_systemd():
-    assert Machine(daemon=inf, answers=False).stop()[1] == (DEVICE_PID, signal.SIGTERM, ANSWER_TIMEOUT)
+    assert Machine(daemon=inf, answers=False).stop()[1] == (DEVICE_PID, signal.SIGTERM, DAEMON_ANSWER_TIMEOUT)
 
 
 @pytest.mark.parametrize(("job", "timeout"), [("", DEVICE_TIMEOUT), ("restart", ORPHAN_TIMEOUT)])

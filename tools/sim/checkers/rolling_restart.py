@@ -5,7 +5,7 @@ The first check uses what the other members really have, and not what the stoppi
 
 from __future__ import annotations
 
-from aisexec.node.last_copy import TRANSFER_TIMEOUT
+from aisexec.exit_limits import TRANSFER_TIMEOUT
 from aisexec_tools.sim.checkers.index import name
 from aisexec_tools.sim.cluster.history import History, Incarnation, Regular, Snapshot, Violation
 from aisexec_tools.sim.cluster.shutdowns import SHUTDOWNS, Announced, Exited, Targeted

@@ -12,10 +12,10 @@ from typing import cast
 from aisexec import icmap
 from aisexec.config.types.options import ConfigResult, FileTask, Reconfiguration
 from aisexec.diagnostics._timing import Timing
+from aisexec.exit_limits import PROGRAMS_END_TIMEOUT
 from aisexec.icmap import u32
 from aisexec.node.effects import NodesLearned, ReadConfiguration, Shutdown, WriteJournal
 from aisexec.node.executive import ExecutiveOptions
-from aisexec.node.leaving import PROGRAMS_END_TIMEOUT
 from aisexec.services.base.links import Links
 from aisexec.services.base.machine import DiskAge, Pace
 from aisexec.services.base.programs import ProgramEvent

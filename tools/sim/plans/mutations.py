@@ -14,7 +14,7 @@ from aisexec.net.knet.retransmission import RetransmissionDetector
 from aisexec.node import sync
 from aisexec.node.arrival import Arrival
 from aisexec.node.executive import Executive
-from aisexec.node.last_copy import LastCopy
+from aisexec.node.exit.transfers import Transfers
 from aisexec.services.base import newest_quorum
 from aisexec.services.corosync.cpg import engine as cpg
 from aisexec.services.corosync.votequorum import counting as votequorum_counting
@@ -628,7 +628,7 @@ def _admin_state_forgotten() -> Patches:
 
 @mutation("stop-never-waits", "a node stops with the only current copy", "rolling restart", profile="kv")
 def _stop_never_waits() -> Patches:
-    return [(LastCopy, "must_wait", lambda self, now: False)]
+    return [(Transfers, "must_wait", lambda self, now: False)]
 
 
 @mutation("stop-drops-volatile", "a stop waits only for durable state", "rolling restart", profile="ckpt")

@@ -8,14 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import Enum
-from typing import Final
 
 from aisexec.config.types.lease_length import STOPPING
+from aisexec.exit_limits import HOLDERS_POLL
 from aisexec.services.base.service import Context
 from aisexec.services.data.lck.requests import Requests
-
-POLL_INTERVAL: Final = 0.02
-"""Seconds between checks whether local clients still hold locks."""
 
 
 class Phase(Enum):
@@ -46,7 +43,7 @@ class Leaving:
 
     def _poll(self) -> None:
         if self._must_wait:
-            self._context.call_later(POLL_INTERVAL, self._poll)
+            self._context.call_later(HOLDERS_POLL, self._poll)
         else:
             self._send_leave()
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import ClassVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
+from aisexec.exit_limits import ALERTS_TIMEOUT
 from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.base.service import Context, Message, Service
@@ -19,7 +20,6 @@ from aisexec.services.failover.alerts.history import AlertHistory
 from aisexec.services.failover.alerts.hooks import Hooks
 from aisexec.services.failover.alerts.limits import (
     ENTRIES_PER_MESSAGE,
-    LEAVE_TIME,
     SEND_INTERVAL,
     STEP_INTERVAL,
     TICK,
@@ -223,7 +223,7 @@ class Alerts(Service):
 
     def on_leaving(self) -> bool:
         # A daemon that restarts must be back within a lease, so it waits for nothing.
-        self._leave_by = self.context.now + (0.0 if self.context.machine.is_restarting else LEAVE_TIME)
+        self._leave_by = self.context.now + (0.0 if self.context.machine.is_restarting else ALERTS_TIMEOUT)
         self._on_units_changed(None)
         return self.is_stopping_processes
 

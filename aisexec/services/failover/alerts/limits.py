@@ -52,6 +52,3 @@ TRANSITION_TIME: Final = 30.0
 
 MOVE_TIME: Final = 300.0
 """The same during a planned move, as long as none of its actions has failed."""
-
-LEAVE_TIME: Final = 2.0
-"""How long a shutdown waits for the alerts in flight, which another node would otherwise repeat."""

@@ -34,11 +34,11 @@ from aisexec.services.failover.amf.api.requests import Requests
 from aisexec.services.failover.amf.api.tracking import Tracking
 from aisexec.services.failover.amf.cluster.checksums import Checksums
 from aisexec.services.failover.amf.cluster.coordinator import Coordinator
+from aisexec.services.failover.amf.cluster.exit.restart_moves import RestartMoves
 from aisexec.services.failover.amf.cluster.failback import FailbackTimers
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.planned_moves import PlannedMoves
 from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
-from aisexec.services.failover.amf.cluster.restart_moves import RestartMoves
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
 from aisexec.services.failover.amf.cluster.status import LifecycleEvent, NodeStatus
 from aisexec.services.failover.amf.cluster.supervisor import Supervisor
@@ -422,7 +422,7 @@ class Amf(Service):
                 # ring, in which the members compare their digests again and the mismatch may end.
                 self.sync.request_comparison()
             if function is Function.CONTINUE:
-                self._supervisor.quorum_wait.on_message_without_table(sender, codec.decode(function, data))
+                self._supervisor.last_vote.on_message_without_table(sender, codec.decode(function, data))
         elif sender_participates:
             # A reload has overtaken the message, or this node has yet to make the sender's reload.
             message = codec.decode(function, data)
@@ -587,7 +587,7 @@ class Amf(Service):
         self.status.awaits_ledger_since = None
         self._reports.on_ring_ended()
         events.on_configuration(self.table, is_losing_members=change.transitional and bool(change.left))
-        self._supervisor.quorum_wait.on_joined(change.joined)
+        self._supervisor.last_vote.on_joined(change.joined)
         if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
             self.context.machine.programs.announce()
         self._supervisor.recheck()

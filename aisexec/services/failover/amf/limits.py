@@ -67,12 +67,6 @@ SLOT_TIME: Final = 1.0
 TASKS_AT_ONCE_MAX: Final = 100
 """The maximum number of tasks that a unit runs in a row before it yields to the event loop."""
 
-HANDOVER_WAIT_MAX: Final = 30.0
-"""During a shutdown, the seconds that a local service waits for others while none of their actions runs.
-
-A restart waits equally long for the AMF-aware services to move.
-"""
-
 PROBE_INTERVAL: Final = 60.0
 """Seconds between two probes of a systemd unit or OCF resource that should be stopped on this node."""
 

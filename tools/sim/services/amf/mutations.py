@@ -12,8 +12,8 @@ from aisexec.services.failover.alerts.engine import Alerts
 from aisexec.services.failover.alerts.history import AlertHistory
 from aisexec.services.failover.amf.admin import what_if
 from aisexec.services.failover.amf.cluster.disks import ExclusiveDisks
+from aisexec.services.failover.amf.cluster.exit.last_vote import LastVote
 from aisexec.services.failover.amf.cluster.mount_units import MountUnits
-from aisexec.services.failover.amf.cluster.quorum_wait import QuorumWait
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
 from aisexec.services.failover.amf.cluster.stop_times import StopTimes
 from aisexec.services.failover.amf.cluster.sync import TableSync
@@ -132,7 +132,7 @@ def _amf_lease_ends_early() -> Patches:
 
 @mutation("amf-vote-leaves-early", "a shutdown takes quorum away without waiting", "last vote")
 def _amf_vote_leaves_early() -> Patches:
-    return [(QuorumWait, "is_waiting", False)]
+    return [(LastVote, "is_waiting", False)]
 
 
 @mutation("amf-device-stops-first", "systemd stops the quorum device before the daemon", "last vote")

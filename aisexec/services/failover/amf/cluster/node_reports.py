@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
-from aisexec.services.failover.amf.cluster.handover import Handover
+from aisexec.services.failover.amf.cluster.exit.handover import Handover
 from aisexec.services.failover.amf.cluster.leftover_reports import LeftoverReports
 from aisexec.services.failover.amf.cluster.maintenance import Maintenance
 from aisexec.services.failover.amf.cluster.readoption import Readoption

@@ -17,15 +17,15 @@ from aisexec.services.base.programs import Clean, GuardLost, ProgramEvent, Resum
 from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
-from aisexec.services.failover.amf.cluster.exit_waits import ExitWaits
-from aisexec.services.failover.amf.cluster.handover import Handover
+from aisexec.services.failover.amf.cluster.exit.handover import Handover
+from aisexec.services.failover.amf.cluster.exit.last_vote import LastVote
+from aisexec.services.failover.amf.cluster.exit.waits import ExitWaits
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.holdings import Holdings
 from aisexec.services.failover.amf.cluster.leftover_reports import LeftoverReports
 from aisexec.services.failover.amf.cluster.leftover_tracker import LeftoverTracker
 from aisexec.services.failover.amf.cluster.maintenance import Maintenance
 from aisexec.services.failover.amf.cluster.node_reports import NodeReports
-from aisexec.services.failover.amf.cluster.quorum_wait import QuorumWait
 from aisexec.services.failover.amf.cluster.readoption import Readoption
 from aisexec.services.failover.amf.cluster.restarts import restart_obstacle
 from aisexec.services.failover.amf.cluster.service_lease import ServiceLease
@@ -83,7 +83,7 @@ class Supervisor:
 
         self.holdings = Holdings(status, local)
         self._handover = Handover(status, local, history, self.recheck)
-        self.quorum_wait = QuorumWait(status, local, takeover.ledger, quorum, history)
+        self.last_vote = LastVote(status, local, takeover.ledger, quorum, history)
         self.maintenance = Maintenance(self._context, status, local.reports)
         self.mismatch = ConfigMismatch(status, local.reports, takeover)
         self.leftover_tracker = LeftoverTracker(status, local, takeover)
@@ -103,7 +103,7 @@ class Supervisor:
             on_readoption=self.update_mode,
         )
         self.exit_waits = ExitWaits(
-            status, local, self._handover, self.quorum_wait, self.node_reports, takeover.ledger
+            status, local, self._handover, self.last_vote, self.node_reports, takeover.ledger
         )
         self._unfencing = takeover.ledger.fences.unfencing
         self._unfencing.services = LocalServices(self._is_idle, self._stop_for_unfencing, self.recheck)
@@ -127,7 +127,7 @@ class Supervisor:
         changed, in which case all units have been re-evaluated.
         """
         # This comes first, so that no confirmation of a stop lets a service move under an outdated decision.
-        self.quorum_wait.update()
+        self.last_vote.update()
         self._inherit_failed_stop()
         self.update_lease()
         has_new_mode = self.update_mode()
@@ -475,9 +475,9 @@ class Supervisor:
         # treat it as lost: they would wait for it and fence it.
         is_awaited = self._takeover.ledger.has_provider
         is_counted_on = status.is_ready or local.is_busy or (is_awaited and local.is_known)
-        self.quorum_wait.begin()
+        self.last_vote.begin()
         if not status.is_leaving:
-            self._handover.begin(is_vote_needed=self.quorum_wait.is_vote_needed)
+            self._handover.begin(is_vote_needed=self.last_vote.is_vote_needed)
         if is_counted_on:
             status.advance(LifecycleEvent.STOP_WHILE_COUNTED_ON)
         else:
@@ -506,7 +506,7 @@ class Supervisor:
         Without that message, the members would take the node for lost.
         """
         status = self._status
-        if self.quorum_wait.is_waiting:
+        if self.last_vote.is_waiting:
             return True
         can_announce = self.exit_waits.can_announce_soon
         if status.lifecycle is Lifecycle.STARTING_STOP_DEFERRED:

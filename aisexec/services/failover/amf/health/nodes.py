@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from aisexec.services.failover.amf.cluster.awaited_actions import awaited_actions, last_actions
+from aisexec.services.failover.amf.cluster.exit.awaited_actions import awaited_actions, last_actions
 from aisexec.services.failover.amf.health.view import Absence, View
 from aisexec.services.fencing.messages import Departure
 from aisexec_ipc.layouts.amf import Entity

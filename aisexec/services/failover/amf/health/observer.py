@@ -14,7 +14,7 @@ from aisexec.services.configuration.definitions.warning import WARNING_KEY
 from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.disk.engine import DiskMonitor
 from aisexec.services.durable.engine import Durable
-from aisexec.services.failover.amf.cluster.quorum_wait import are_shutdowns_announced
+from aisexec.services.failover.amf.cluster.exit.last_vote import are_shutdowns_announced
 from aisexec.services.failover.amf.cluster.restarts import restart_warnings
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover

@@ -6,6 +6,7 @@ from collections.abc import Callable, Set
 from typing import Final
 
 from aisexec.config.types.cluster import Component
+from aisexec.exit_limits import RECEIPT_WAIT_MAX
 from aisexec.services.base.programs import Command
 from aisexec.services.failover.amf.drivers import ocf, replicas
 from aisexec.services.failover.amf.drivers.agent import AgentDriver
@@ -20,7 +21,6 @@ from aisexec.services.failover.amf.replica.own_last_position import OwnLastPosit
 from aisexec.services.failover.amf.replica.own_view import OwnView
 from aisexec.services.failover.amf.replica.role import Change, ReplicaRole
 from aisexec.services.failover.amf.reports import Current
-from aisexec.services.failover.amf.table.last_position import RECEIPT_WAIT_MAX
 from aisexec.services.failover.amf.table.promotions import Promotion, promotions
 from aisexec.services.failover.amf.table.records import ACTIVE
 

@@ -10,11 +10,18 @@ from collections.abc import Callable
 from typing import Final
 
 from aisexec.config.types.cluster import Component, Unit
+from aisexec.exit_limits import (
+    GAIN_WAIT_MAX,
+    LINK_WAIT_MAX,
+    POSITION_RETRY_TIME,
+    RECEIPT_WAIT_MAX,
+    RECORD_WAIT_MAX,
+)
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.replica.poller import ANSWER_TIME
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
-from aisexec.services.failover.amf.table.last_position import RECEIPT_WAIT_MAX, includes
+from aisexec.services.failover.amf.table.last_position import includes
 from aisexec.services.failover.amf.table.positions import report_of, reported, uses_positions
 from aisexec.services.failover.amf.table.records import NONE, STOP_ANNOUNCED
 from aisexec.totem.types import LOG_WARNING
@@ -25,18 +32,6 @@ POLL_INTERVAL_MAX: Final = 0.25
 
 ANSWER_WAIT_MAX: Final = 2 * ANSWER_TIME
 """The seconds for a running query and the last one. Without an answer, there is no last position."""
-
-RETRY_TIME: Final = 4.0
-"""The seconds in which that wait outlasts failed queries. The poller repeats them often after an action."""
-
-GAIN_WAIT_MAX: Final = 5.0
-"""The seconds after which a replica that has received nothing more is given up."""
-
-LINK_WAIT_MAX: Final = 1.0
-"""The same for a replica that does not follow. Its report may be older than the demotion."""
-
-RECORD_WAIT_MAX: Final = 1.0
-"""The seconds, within RECEIPT_WAIT_MAX, for the delivery of the record in which replicas are stale."""
 
 
 class Receipt:
@@ -96,7 +91,7 @@ class Receipt:
         poller.refresh()
         # Unlike `Poller.fresh`, this wait ends when the node has to stop everything.
         yield from self._wait(lambda: poller.answer.began_at < asked_at, asked_at + ANSWER_WAIT_MAX)
-        yield from self._wait(lambda: poller.state is None, asked_at + RETRY_TIME)
+        yield from self._wait(lambda: poller.state is None, asked_at + POSITION_RETRY_TIME)
         state = poller.state if poller.answer.began_at >= asked_at else None
         if state is not None and not state.is_writable:
             return state.applied

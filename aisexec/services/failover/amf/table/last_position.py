@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.exit_limits import RECEIPT_WAIT_MAX
 from aisexec.services.failover.amf.positions import Order, database_of
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.fitness import Choice
@@ -19,9 +20,6 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.failover.amf.table.switchovers import is_source
 
 LAST_POSITION_PREFIX: Final = "aisexec-ended-"
-
-RECEIPT_WAIT_MAX: Final = 30.0
-"""The most seconds that a demoted primary waits until its replicas have received its last position."""
 
 
 def last_position_key(table: Table, group: Group, nodeid: int) -> AttributeKey:

@@ -12,19 +12,17 @@ A mismatched member, such as a voter without amf.conf, has no table. The coordin
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Set
-from typing import Final
 
+from aisexec.exit_limits import COMMIT_MARGIN, HANDOVER_WAIT_MAX, PROGRESS_INTERVAL, SYNC_WAIT_MAX
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.quorum import Forecast, Quorum
-from aisexec.services.failover.amf.cluster.awaited_actions import (
+from aisexec.services.failover.amf.cluster.exit.awaited_actions import (
     callback_time,
     last_actions,
     nodes_with_services,
 )
-from aisexec.services.failover.amf.cluster.handover import PROGRESS_INTERVAL
 from aisexec.services.failover.amf.cluster.status import NodeStatus
-from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
 from aisexec.services.failover.amf.messages import AmfMessage, ServicesStopped, ShutdownAnnounced
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table import events
@@ -32,12 +30,6 @@ from aisexec.services.failover.amf.table.last_position import receipt_time
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
-
-SYNC_WAIT_MAX: Final = 300.0
-"""The most seconds that the wait outlasts a synchronisation, during which no member reports its stops."""
-
-COMMIT_MARGIN: Final = 5.0
-"""The seconds that a change of votes gets for its commit, beyond the old lease for which it may wait."""
 
 
 def are_shutdowns_announced(context: Context, status: NodeStatus) -> bool:
@@ -50,7 +42,7 @@ def are_shutdowns_announced(context: Context, status: NodeStatus) -> bool:
     return not context.options.quorum.allow_downscale
 
 
-class QuorumWait:
+class LastVote:
     """Announces this node's shutdown, and decides how long the daemon stays for the members' services."""
 
     def __init__(

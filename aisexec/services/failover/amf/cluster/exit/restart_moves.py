@@ -9,10 +9,10 @@ from __future__ import annotations
 from math import inf
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.exit_limits import HANDOVER_WAIT_MAX
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.drivers.environment import Mode
-from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
 from aisexec.services.failover.amf.table.role_checks import takeover_doubt

@@ -7,13 +7,13 @@ could go on for ever. The daemon therefore stops waiting after a failure.
 from __future__ import annotations
 
 from math import inf
-from typing import Final
 
-from aisexec.services.failover.amf.cluster.handover import Handover
+from aisexec.exit_limits import GAP_MAX, SYNC_WAIT
+from aisexec.services.failover.amf.cluster.exit.handover import Handover
+from aisexec.services.failover.amf.cluster.exit.last_vote import LastVote
+from aisexec.services.failover.amf.cluster.exit.successors import Successors
 from aisexec.services.failover.amf.cluster.node_reports import NodeReports
-from aisexec.services.failover.amf.cluster.quorum_wait import QuorumWait
 from aisexec.services.failover.amf.cluster.status import Lifecycle, NodeStatus
-from aisexec.services.failover.amf.cluster.successors import Successors
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import WaitReason
 from aisexec.services.failover.amf.runner.inventory import State
@@ -24,18 +24,6 @@ from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import LOG_NOTICE
 
-GAP_MAX: Final = 5.0
-"""The seconds that the daemon waits for something that is due, but is no action and so has no timeout.
-
-They count from the request to exit, and again from the end of each action.
-"""
-
-SYNC_WAIT: Final = 1.0
-"""The seconds that a synchronisation, and then the ledger's decision, may each delay a shutdown.
-
-They count from the beginning of each and not from the request to exit, because this node may hold them up.
-"""
-
 
 class ExitWaits:
     """Answers the questions that `Leaving` repeats until the daemon exits."""
@@ -45,7 +33,7 @@ class ExitWaits:
         status: NodeStatus,
         local: LocalUnits,
         handover: Handover,
-        quorum_wait: QuorumWait,
+        last_vote: LastVote,
         node_reports: NodeReports,
         ledger: Ledger,
     ) -> None:
@@ -53,7 +41,7 @@ class ExitWaits:
         self._local = local
         self._context = local.host.context
         self._handover = handover
-        self._quorum_wait = quorum_wait
+        self._last_vote = last_vote
         self._node_reports = node_reports
         self._ledger = ledger
         self._worked_at = -inf
@@ -90,7 +78,7 @@ class ExitWaits:
 
     def last_progress(self) -> float:
         """Return when a shutdown has last waited for an action, or -inf after a failure."""
-        if self._quorum_wait.is_waiting:  # a failure of one service must not get the others killed
+        if self._last_vote.is_waiting:  # a failure of one service must not get the others killed
             self._worked_at = self._context.now
             return self._worked_at
         if self._has_failed or not self._status.is_leaving:

@@ -7,11 +7,11 @@ continue, the node stops its remaining services itself, and `NodeLeaving` releas
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
 
 from aisexec.config.types.cluster import Kind
+from aisexec.exit_limits import HANDOVER_WAIT_MAX, PROGRESS_INTERVAL
 from aisexec.services.base.timers import Alarm
-from aisexec.services.failover.amf.cluster.awaited_actions import (
+from aisexec.services.failover.amf.cluster.exit.awaited_actions import (
     awaited_actions,
     has_failed_to_stop,
     units_ahead,
@@ -19,15 +19,11 @@ from aisexec.services.failover.amf.cluster.awaited_actions import (
 )
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
-from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
 from aisexec.services.failover.amf.messages import NodeStopping
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.last_position import receipt_time
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.history.engine import History
-
-PROGRESS_INTERVAL: Final = 1.0
-"""Seconds between two tests of whether a handover is making progress."""
 
 
 class Handover:

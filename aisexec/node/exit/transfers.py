@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from math import inf
-from typing import Final, cast
+from typing import cast
 
+from aisexec.exit_limits import SETTLE_TIMEOUT, SYNC_TIMEOUT, TRANSFER_TIMEOUT
 from aisexec.node.executive import Executive
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.durable.engine import Durable
@@ -12,17 +13,8 @@ from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Log
 from aisexec_ipc.status.durable import format_nodes
 
-TRANSFER_TIMEOUT: Final = 300.0
-"""The seconds that a stopping node waits for transfers, in total."""
 
-SYNC_TIMEOUT: Final = 30.0
-"""The seconds to wait for a synchronisation to show whether any member lacks data."""
-
-SETTLE_TIMEOUT: Final = 2.0
-"""The seconds to wait for `Service.is_settling`, which a failing disk can prolong for ever."""
-
-
-class LastCopy:
+class Transfers:
     """Decides whether a stopping node has to stay in the ring for the sake of its data."""
 
     def __init__(self, executive: Executive, now: float) -> None:

@@ -5,28 +5,15 @@ from __future__ import annotations
 from math import inf
 from typing import cast
 
+from aisexec.exit_limits import (
+    CATCH_UP_TIMEOUT,
+    LEAVE_FLUSH_TIMEOUT,
+    PROGRAMS_END_TIMEOUT,
+    WRITE_TIMEOUT,
+)
 from aisexec.node.executive import Executive
-from aisexec.node.last_copy import LastCopy
+from aisexec.node.exit.transfers import Transfers
 from aisexec.services.durable.engine import Durable
-
-PROGRAMS_END_TIMEOUT = 60.0
-"""The seconds that local processes get to stop at shutdown. The services of amf.conf that are still stopping
-then also get their stop timeouts. Unless something has failed, the shutdown also lasts until none of their
-actions has run for this long. After that, the guard kills them.
-"""
-
-LEAVE_FLUSH_TIMEOUT = 1.0
-"""The seconds to wait for the token to take the services' final messages."""
-
-CATCH_UP_TIMEOUT = 0.1
-"""The further seconds for which a restart waits to deliver all messages, without which it hands over nothing.
-"""
-
-WRITE_TIMEOUT = 1.0
-"""The seconds to wait for the disk to take the changes that no client has awaited, such as a job's `ack`."""
-
-LEAVE_POLL = 0.01
-"""The seconds between two calls of `Leaving.over`."""
 
 
 class Leaving:
@@ -34,7 +21,7 @@ class Leaving:
 
     def __init__(self, executive: Executive, now: float, *, awaits_transfers: bool = True) -> None:
         self._executive = executive
-        self._last_copy = LastCopy(executive, now) if awaits_transfers else None
+        self._transfers = Transfers(executive, now) if awaits_transfers else None
         self._may_extend = True
         self._is_announced = self._sends = self._waits = False
         self._programs_until = self._flush_until = self._catch_up_until = inf
@@ -55,9 +42,9 @@ class Leaving:
             self._flush_until = now + LEAVE_FLUSH_TIMEOUT
 
     def _must_wait(self, now: float) -> bool:
-        if self._last_copy is None:
+        if self._transfers is None:
             return False
-        if self._last_copy.must_wait(now):  # this comes first, because a standby needs the data to take over
+        if self._transfers.must_wait(now):  # this comes first, because a standby needs the data to take over
             return True
         executive = self._executive
         if self._is_announced:

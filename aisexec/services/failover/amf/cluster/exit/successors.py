@@ -6,9 +6,8 @@ only current copy away.
 
 from __future__ import annotations
 
-from typing import Final
-
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.exit_limits import SUCCESSOR_WAIT_MAX
 from aisexec.services.failover.amf.messages import WaitReason
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
@@ -16,9 +15,6 @@ from aisexec.services.failover.amf.table.dependencies import planned_units
 from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
 from aisexec.services.failover.amf.table.state import Table
-
-SUCCESSOR_WAIT_MAX: Final = 120.0
-"""The most seconds that a shutdown waits for a current replica. A full copy could outlast systemd's limit."""
 
 
 class Successors:
