@@ -16,7 +16,7 @@ from aisexec.net._transport import FrameTransport
 from aisexec.net.limits import TURN_MAX
 from aisexec.node.effects import ExecutiveEffect
 from aisexec.node.executive import Executive
-from aisexec.node.exit.stages import Leaving
+from aisexec.node.exit.stages import Exit
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.totem.types import RingId
 from aisexec.turn import _turn
@@ -138,10 +138,10 @@ class Runner:
 
     def leave(self, then: Callable[[], object], *, awaits_transfers: bool = True) -> None:
         """Hand over what the other nodes need from this one, leave the ring, and then call `then`."""
-        leaving = Leaving(self.executive, self._now(), awaits_transfers=awaits_transfers)
+        leaving = Exit(self.executive, self._now(), awaits_transfers=awaits_transfers)
         self._leave_when_over(leaving, then)
 
-    def _leave_when_over(self, leaving: Leaving, then: Callable[[], object]) -> None:
+    def _leave_when_over(self, leaving: Exit, then: Callable[[], object]) -> None:
         if self.stopped:
             return
         leaving.advance(self._now())

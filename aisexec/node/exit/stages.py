@@ -1,86 +1,125 @@
-"""The steps before a node leaves the ring: transfers end, and the services stop and send final messages."""
+"""The owner of the daemon's exit: the stages before a node leaves the ring, and the rules between them.
+
+Each poll goes through the stages in order, and stops at the first that has a wait with time left. An exit
+therefore returns to an earlier stage if that is needed again, but it calls `on_leaving` only once.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from math import inf
-from typing import cast
+from typing import Final, NamedTuple, cast
 
-from aisexec.exit_limits import (
-    CATCH_UP_TIMEOUT,
-    LEAVE_FLUSH_TIMEOUT,
-    PROGRAMS_END_TIMEOUT,
-    WRITE_TIMEOUT,
-)
+from aisexec.exit_limits import CATCH_UP_TIMEOUT, LEAVE_FLUSH_TIMEOUT, PROGRAMS_END_TIMEOUT, WRITE_TIMEOUT
 from aisexec.node.executive import Executive
 from aisexec.node.exit.transfers import Transfers
+from aisexec.services.base.exit import Stage
 from aisexec.services.durable.engine import Durable
 
 
-class Leaving:
-    """A shutdown in progress. The driver calls `Executive.leave` once it is over."""
+class Rule(NamedTuple):
+    """How long a stage may last, and what a wait in it does to the later stages."""
+
+    limit: float = inf
+    """The seconds for all waits of the stage, from when it is first reached. Each may have its own limit."""
+    renews: tuple[Stage, ...] = ()
+    """The stages whose time counts from the last poll that has waited in this one."""
+    resets: tuple[Stage, ...] = ()
+    """The stages whose time begins again when they are next reached."""
+
+
+RULES: Final[Mapping[Stage, Rule]] = {
+    # A transfer can become necessary in any stage, as when the other holder stops at the same time.
+    # It comes first, because a standby needs the data to take over.
+    Stage.TRANSFERRING: Rule(renews=(Stage.SENDING,), resets=(Stage.WRITING, Stage.CATCHING_UP)),
+    Stage.PREPARING: Rule(),
+    Stage.WORKING: Rule(),
+    Stage.STOPPING: Rule(PROGRAMS_END_TIMEOUT, renews=(Stage.SENDING,)),  # `_stop_deadline` extends the limit
+    Stage.SENDING: Rule(LEAVE_FLUSH_TIMEOUT),
+    Stage.WRITING: Rule(WRITE_TIMEOUT),
+    Stage.CATCHING_UP: Rule(CATCH_UP_TIMEOUT),
+}
+
+_BEFORE_ON_LEAVING: Final = (Stage.TRANSFERRING, Stage.PREPARING, Stage.WORKING)
+_FOR_FINAL_MESSAGES: Final = (Stage.STOPPING, Stage.SENDING)
+_LAST: Final = (Stage.WRITING, Stage.CATCHING_UP)
+
+
+class Exit:
+    """An exit in progress. The driver calls `advance` and `over` at each poll, and then `Executive.leave`."""
 
     def __init__(self, executive: Executive, now: float, *, awaits_transfers: bool = True) -> None:
+        """Without `awaits_transfers`, the exit begins with `on_leaving`."""
         self._executive = executive
-        self._transfers = Transfers(executive, now) if awaits_transfers else None
-        self._may_extend = True
-        self._is_announced = self._sends = self._waits = False
-        self._programs_until = self._flush_until = self._catch_up_until = inf
-        self._write_until = inf
+        self._transfers = Transfers(executive, now)
+        self._early_stages: Sequence[Stage] = _BEFORE_ON_LEAVING if awaits_transfers else ()
+        self._late_stages: Sequence[Stage] = ()
+        """The stages that follow `on_leaving`. There are none until it has been called."""
+        self._stage: Stage | None = None
+        """The stage in which the current poll waits."""
+        self._deadlines: dict[Stage, float] = {}
+        self._has_added_stop_timeouts = False
 
     def advance(self, now: float) -> None:
-        """Announce the shutdown, unless a transfer, move or action needs this node, which works as usual.
-
-        A transfer can also come to need the node afterwards, as when the other holder stops at the same time.
-        """
-        self._waits = self._must_wait(now)
-        if self._waits:
-            self._flush_until, self._catch_up_until = now + LEAVE_FLUSH_TIMEOUT, inf
-            self._write_until = inf
-        elif not self._is_announced:
-            self._is_announced, self._sends = True, self._executive.prepare_leave(now)
-            self._programs_until = now + PROGRAMS_END_TIMEOUT * self._executive.stop_scale
-            self._flush_until = now + LEAVE_FLUSH_TIMEOUT
-
-    def _must_wait(self, now: float) -> bool:
-        if self._transfers is None:
-            return False
-        if self._transfers.must_wait(now):  # this comes first, because a standby needs the data to take over
-            return True
-        executive = self._executive
-        if self._is_announced:
-            return False
-        if executive.machine.is_restarting and executive.prepare_restart(now):
-            return True
-        return any(service.must_delay_exit() for service in executive.services.values())
+        """Let the services begin to stop, unless a transfer, move or action needs this node."""
+        self._stage = self._first_waiting(self._early_stages, now)
+        if self._stage is None and not self._late_stages:
+            has_final_messages = self._executive.prepare_leave(now)
+            self._early_stages = [stage for stage in self._early_stages if stage is Stage.TRANSFERRING]
+            self._late_stages = (*_FOR_FINAL_MESSAGES, *_LAST) if has_final_messages else _LAST
+            for stage in _FOR_FINAL_MESSAGES:
+                self._deadlines[stage] = now + self._limit(stage)
 
     def over(self, now: float) -> bool:
         """Return True if the node may leave. The effects of `advance` must have been carried out."""
-        if self._waits or not self._has_sent_all(now):
-            return False
-        self._write_until = min(self._write_until, now + WRITE_TIMEOUT)
-        durable = cast("Durable | None", self._executive.services.get(Durable.id))
-        if durable is not None and durable.is_writing_unawaited and now < self._write_until:
-            return False
-        self._catch_up_until = min(self._catch_up_until, now + CATCH_UP_TIMEOUT)
-        is_behind = self._executive.machine.is_restarting and not self._executive.totem.is_up_to_date
-        return not is_behind or now >= self._catch_up_until
+        if self._stage is None:
+            self._stage = self._first_waiting(self._late_stages, now)
+        return self._stage is None
 
-    def _has_sent_all(self, now: float) -> bool:
-        """Return True once the final messages are out. A missing token adds LEAVE_FLUSH_TIMEOUT at most."""
+    def _first_waiting(self, stages: Sequence[Stage], now: float) -> Stage | None:
+        for stage in stages:
+            self._deadlines.setdefault(stage, now + self._limit(stage))
+            if self._must_wait(stage, now):
+                for later in RULES[stage].renews:
+                    self._deadlines[later] = now + self._limit(later)
+                for later in RULES[stage].resets:
+                    self._deadlines.pop(later, None)
+                return stage
+        return None
+
+    def _limit(self, stage: Stage) -> float:
+        return RULES[stage].limit * (self._executive.stop_scale if stage is Stage.STOPPING else 1.0)
+
+    def _must_wait(self, stage: Stage, now: float) -> bool:
+        if not self._has_wait(stage, now):
+            return False
+        return now < (self._stop_deadline(now) if stage is Stage.STOPPING else self._deadlines[stage])
+
+    def _has_wait(self, stage: Stage, now: float) -> bool:
         executive = self._executive
-        if not self._sends:
-            return True
-        if executive.is_stopping_processes and now < self._programs_deadline(now):
-            self._flush_until = now + LEAVE_FLUSH_TIMEOUT
-            return False
-        return not executive.has_unsent or now >= self._flush_until
+        match stage:
+            case Stage.TRANSFERRING:
+                return self._transfers.must_wait(now)
+            case Stage.PREPARING:
+                return executive.machine.is_restarting and executive.prepare_restart(now)
+            case Stage.WORKING:
+                return any(service.must_delay_exit() for service in executive.services.values())
+            case Stage.STOPPING:
+                return executive.is_stopping_processes
+            case Stage.SENDING:
+                return executive.has_unsent
+            case Stage.WRITING:
+                durable = cast("Durable | None", executive.services.get(Durable.id))
+                return durable is not None and durable.is_writing_unawaited
+            case Stage.CATCHING_UP:
+                return executive.machine.is_restarting and not executive.totem.is_up_to_date
 
-    def _programs_deadline(self, now: float) -> float:
+    def _stop_deadline(self, now: float) -> float:
         """Return the time at which the daemon exits although processes are still stopping."""
-        scale = self._executive.stop_scale
         services = self._executive.services.values()
-        if self._may_extend and now >= self._programs_until:
-            self._may_extend = False
-            self._programs_until += max(service.stop_timeout for service in services) * scale
+        if now >= self._deadlines[Stage.STOPPING] and not self._has_added_stop_timeouts:
+            self._has_added_stop_timeouts = True
+            stop_timeout = max(service.stop_timeout for service in services)
+            self._deadlines[Stage.STOPPING] += stop_timeout * self._executive.stop_scale
         progressed_at = max(service.last_stop_progress() for service in services)
-        return max(self._programs_until, progressed_at + PROGRAMS_END_TIMEOUT * scale)
+        return max(self._deadlines[Stage.STOPPING], progressed_at + self._limit(Stage.STOPPING))

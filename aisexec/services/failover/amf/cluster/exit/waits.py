@@ -26,7 +26,7 @@ from aisexec.totem.types import LOG_NOTICE
 
 
 class ExitWaits:
-    """Answers the questions that `Leaving` repeats until the daemon exits."""
+    """Answers the questions that `Exit` repeats until the daemon exits."""
 
     def __init__(
         self,
