@@ -21,6 +21,7 @@ from aisexec.node.effects import (
 )
 from aisexec.node.standstill import Standstill
 from aisexec.node.sync import Sync
+from aisexec.services.base.exit import ExitStatus, Stage, has_time_left
 from aisexec.services.base.links import Links
 from aisexec.services.base.machine import Machine
 from aisexec.services.base.newest_quorum import NewestQuorum
@@ -65,6 +66,7 @@ class Node(Protocol):
     machine: Machine
     links: Links | None
     slices: Slices
+    exit_status: ExitStatus
     services: dict[int, Service]
 
     @property
@@ -186,9 +188,13 @@ class ServiceContext:
         return self._executive.totem.mtu
 
     @property
+    def exit_status(self) -> ExitStatus:
+        return self._executive.exit_status
+
+    @property
     def others_are_stopping_processes(self) -> bool:
-        services = self._executive.services.values()
-        return any(service.is_stopping_processes for service in services if service.context is not self)
+        others = (service for service in self._executive.services.values() if service.context is not self)
+        return any(has_time_left(service.exit_waits(Stage.STOPPING), self.now) for service in others)
 
     @property
     def link_up(self) -> bool:

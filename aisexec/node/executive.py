@@ -46,6 +46,7 @@ from aisexec.node.rights import Rights, are_of_application, may_connect
 from aisexec.node.standstill import Standstill
 from aisexec.node.sync import Sync
 from aisexec.services._admission import MulticastAdmission
+from aisexec.services.base.exit import ExitStatus, ExitWait, Stage
 from aisexec.services.base.links import Links
 from aisexec.services.base.machine import Machine, NoMachine
 from aisexec.services.base.messages import EXEC_HEADER, GROUP_SERVICES, GROUP_SYNC, exec_id
@@ -123,6 +124,7 @@ class Executive(NodeState):
         self.totem = Totem(settings, nodeid, ring_seq, self)
         self.core = self.totem.core
         self.services = {}  # a service may call `use_definitions` while it is being created
+        self.exit_status = ExitStatus()
         self.services = make_services(lambda subsystem: ServiceContext(self, subsystem))
         self.statistics = cast("Cmap", self.services[Cmap.id]).stats
         """The statistics map that clients read. The driver supplies its values."""
@@ -262,12 +264,19 @@ class Executive(NodeState):
         """Note that the network interface is down."""
         self.link_up = False
 
-    def prepare_restart(self, now: float) -> bool:
-        """Let the services move work away before `prepare_leave`. Return True while they need more time."""
-        self.now = self.core.now = now
-        waits = [service.prepare_restart() for service in self.services.values()]
-        self._ask_for_token()
-        return any(waits)
+    def advance_exit(self, stage: Stage, now: float) -> None:
+        """Let the services do the work of a stage of the exit."""
+        may_send = stage is Stage.PREPARING and self.machine.is_restarting  # only moves cause messages
+        if may_send:
+            self.now = self.core.now = now
+        for service in self.services.values():
+            service.advance_exit(stage)
+        if may_send:
+            self._ask_for_token()
+
+    def exit_waits(self, stage: Stage) -> list[ExitWait]:
+        """Return what the services wait for in a stage of the exit."""
+        return [wait for service in self.services.values() for wait in service.exit_waits(stage)]
 
     def prepare_leave(self, now: float) -> bool:
         """Let the services send their final messages before `leave`. Return True if there are any."""
@@ -276,11 +285,6 @@ class Executive(NodeState):
         sent = [service.on_leaving() for service in self.services.values()]
         self._ask_for_token()
         return any(sent)
-
-    @property
-    def is_stopping_processes(self) -> bool:
-        """True after `prepare_leave` while a service is still stopping local processes."""
-        return any(service.is_stopping_processes for service in self.services.values())
 
     @property
     def stop_scale(self) -> float:

@@ -147,6 +147,7 @@ class Runner:
         leaving.advance(self._now())
         self.carry_out()
         if not leaving.over(self._now()):
+            self.carry_out()  # a wait may have been logged
             self._loop.timer(LEAVE_POLL).start(lambda: self._leave_when_over(leaving, then))
             return
         self.stopped = True

@@ -1,7 +1,10 @@
 """Each wait of a daemon's exit ends at its limit, even if what it waits for never happens."""
 
 
+import pytest
+
 from aisexec.node.executive import Executive
+from aisexec.services.base.exit import Reason
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.durable.engine import Durable
@@ -31,6 +34,20 @@ def test_exit_waits_a_second_for_the_token(monkeypatch):
     monkeypatch.setattr(Executive, "has_unsent", True)
     cluster.node("gamma").leave()
     assert_exits_after(cluster, "gamma", 1.0)
+
+
+def test_wait_is_published_and_its_beginning_and_expiry_are_logged_once(monkeypatch):
+    cluster = started(WEB)
+    monkeypatch.setattr(Durable, "is_writing_unawaited", True)
+    gamma = cluster.node("gamma")
+    gamma.leave()
+    cluster.pass_time(0.5)
+    (wait,) = gamma.executive.exit_status.waits
+    assert wait.reason is Reason.JOURNAL
+    assert wait.until - gamma.process.now() == pytest.approx(0.5, abs=SLACK)
+    assert cluster.wait(lambda: not gamma.up, 1)
+    lines = [line.partition("The exit ")[2] for line in cluster.log(3) if line.endswith("for the journal")]
+    assert lines == ["waits for the journal", "no longer waits for the journal"]
 
 
 def test_exit_waits_a_second_for_the_journal(monkeypatch):

@@ -77,7 +77,7 @@ PLANTED = {
         "nothing_is_killed",
     ),
     "shutdown-ignores-actions": (
-        (ExitWaits, "last_progress", lambda waits: -inf),
+        (ExitWaits, "_last_progress", lambda waits: -inf),
         "database-start-reboot-during-34",
         "no_node_is_fenced",
     ),

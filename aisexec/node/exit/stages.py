@@ -2,19 +2,21 @@
 
 Each poll goes through the stages in order, and stops at the first that has a wait with time left. An exit
 therefore returns to an earlier stage if that is needed again, but it calls `on_leaving` only once.
+
+A new wait needs a `Reason`, a `yield` in its service's `exit_waits`, and a limit in aisexec.exit_limits.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from math import inf
-from typing import Final, NamedTuple, cast
+from typing import Final, NamedTuple
 
 from aisexec.exit_limits import CATCH_UP_TIMEOUT, LEAVE_FLUSH_TIMEOUT, PROGRAMS_END_TIMEOUT, WRITE_TIMEOUT
 from aisexec.node.executive import Executive
 from aisexec.node.exit.transfers import Transfers
-from aisexec.services.base.exit import Stage
-from aisexec.services.durable.engine import Durable
+from aisexec.services.base.exit import ExitWait, Reason, Stage
+from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE, Log
 
 
 class Rule(NamedTuple):
@@ -44,6 +46,12 @@ _BEFORE_ON_LEAVING: Final = (Stage.TRANSFERRING, Stage.PREPARING, Stage.WORKING)
 _FOR_FINAL_MESSAGES: Final = (Stage.STOPPING, Stage.SENDING)
 _LAST: Final = (Stage.WRITING, Stage.CATCHING_UP)
 
+_NOTICES: Final[Mapping[Reason, str]] = {
+    Reason.ACTION: "Shutdown waits for a running action of {}",
+    Reason.SUCCESSOR: "Shutdown waits for a current replica of {}",
+}
+"""The waits of AMF that an operator is told of when they begin. Most others last only milliseconds."""
+
 
 class Exit:
     """An exit in progress. The driver calls `advance` and `over` at each poll, and then `Executive.leave`."""
@@ -59,6 +67,8 @@ class Exit:
         """The stage in which the current poll waits."""
         self._deadlines: dict[Stage, float] = {}
         self._has_added_stop_timeouts = False
+        self._logged: set[tuple[Reason, bool]] = set()
+        """Each reason whose beginning (False) or expiry (True) has been logged."""
 
     def advance(self, now: float) -> None:
         """Let the services begin to stop, unless a transfer, move or action needs this node."""
@@ -91,35 +101,48 @@ class Exit:
         return RULES[stage].limit * (self._executive.stop_scale if stage is Stage.STOPPING else 1.0)
 
     def _must_wait(self, stage: Stage, now: float) -> bool:
-        if not self._has_wait(stage, now):
-            return False
-        return now < (self._stop_deadline(now) if stage is Stage.STOPPING else self._deadlines[stage])
+        """Advance a stage, and publish its waits. Return True if one has time left."""
+        executive = self._executive
+        current = []
+        for wait in self._advance_stage(stage, now):
+            deadline = self._stop_deadline(now) if stage is Stage.STOPPING else self._deadlines[stage]
+            # A service has its own limit by the services' clock, which stands still between two inputs.
+            has_expired = now >= deadline or executive.now >= wait.until
+            self._log_once(wait, has_expired=has_expired)
+            if not has_expired:
+                current.append(wait._replace(until=min(wait.until, deadline)))
+        executive.exit_status.waits = tuple(current)
+        return bool(current)
 
-    def _has_wait(self, stage: Stage, now: float) -> bool:
+    def _advance_stage(self, stage: Stage, now: float) -> list[ExitWait]:
         executive = self._executive
         match stage:
             case Stage.TRANSFERRING:
-                return self._transfers.must_wait(now)
-            case Stage.PREPARING:
-                return executive.machine.is_restarting and executive.prepare_restart(now)
-            case Stage.WORKING:
-                return any(service.must_delay_exit() for service in executive.services.values())
-            case Stage.STOPPING:
-                return executive.is_stopping_processes
+                return [self._transfers.wait] if self._transfers.must_wait(now) else []
             case Stage.SENDING:
-                return executive.has_unsent
-            case Stage.WRITING:
-                durable = cast("Durable | None", executive.services.get(Durable.id))
-                return durable is not None and durable.is_writing_unawaited
+                return [ExitWait(Reason.TOKEN)] if executive.has_unsent else []
             case Stage.CATCHING_UP:
-                return executive.machine.is_restarting and not executive.totem.is_up_to_date
+                is_behind = executive.machine.is_restarting and not executive.totem.is_up_to_date
+                return [ExitWait(Reason.MESSAGES)] if is_behind else []
+            case _:
+                executive.advance_exit(stage, now)
+                return executive.exit_waits(stage)
 
     def _stop_deadline(self, now: float) -> float:
         """Return the time at which the daemon exits although processes are still stopping."""
-        services = self._executive.services.values()
+        status = self._executive.exit_status
         if now >= self._deadlines[Stage.STOPPING] and not self._has_added_stop_timeouts:
             self._has_added_stop_timeouts = True
-            stop_timeout = max(service.stop_timeout for service in services)
-            self._deadlines[Stage.STOPPING] += stop_timeout * self._executive.stop_scale
-        progressed_at = max(service.last_stop_progress() for service in services)
-        return max(self._deadlines[Stage.STOPPING], progressed_at + self._limit(Stage.STOPPING))
+            self._deadlines[Stage.STOPPING] += status.stop_timeout() * self._executive.stop_scale
+        return max(self._deadlines[Stage.STOPPING], status.progressed_at + self._limit(Stage.STOPPING))
+
+    def _log_once(self, wait: ExitWait, *, has_expired: bool) -> None:
+        if (wait.reason, has_expired) in self._logged:
+            return
+        self._logged.add((wait.reason, has_expired))
+        if wait.reason in _NOTICES and not has_expired:
+            self._executive.emit(Log("AMF", LOG_NOTICE, _NOTICES[wait.reason].format(wait.subject)))
+            return
+        verb = "no longer waits" if has_expired else "waits"
+        subject = f": {wait.subject}" if wait.subject else ""
+        self._executive.emit(Log("MAIN", LOG_DEBUG, f"The exit {verb} for {wait.reason.value}{subject}"))

@@ -7,6 +7,7 @@ from typing import cast
 
 from aisexec.exit_limits import SETTLE_TIMEOUT, SYNC_TIMEOUT, TRANSFER_TIMEOUT
 from aisexec.node.executive import Executive
+from aisexec.services.base.exit import ExitWait, Reason, Stage, has_time_left
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.durable.engine import Durable
 from aisexec.services.ledger.engine import Ledger
@@ -31,6 +32,12 @@ class Transfers:
         restarted so quickly that no ring lacked it.
         """
 
+    @property
+    def wait(self) -> ExitWait:
+        """What the node stays for while `must_wait` returns True, and until when at the latest."""
+        reason = Reason.TRANSFER if self._transfers else Reason.SYNCHRONISATION
+        return ExitWait(reason, self._transfers, self._deadline)
+
     def must_wait(self, now: float) -> bool:
         """Return True if the node has to stay for now. Log when a wait begins and ends."""
         if now >= self._deadline:
@@ -49,7 +56,8 @@ class Transfers:
         services = [service for service in executive.services.values() if not service.is_absent]
         data = [replicas for service in services for replicas in service.replicas()]
         # Even without data, a restart has to await the members' hellos. Otherwise it would stop the services.
-        is_settling = any(service.is_settling for service in services)
+        exchanges = (wait for service in services for wait in service.exit_waits(Stage.TRANSFERRING))
+        is_settling = has_time_left(exchanges, now)
         awaits_hellos = is_settling and executive.machine.is_restarting
         if not (data or awaits_hellos) or len(executive.totem.members) < 2:
             self._note("")

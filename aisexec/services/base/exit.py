@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from enum import Enum, auto
+from math import inf
+from typing import NamedTuple
 
 
 class Stage(Enum):
     """The stages of an exit, in their order. The node works as usual until `on_leaving` precedes STOPPING."""
 
     TRANSFERRING = auto()
-    """A member may still need data that only this node has."""
+    """A member may still need data that only this node has.
+
+    The services name the short exchanges that follow a synchronisation or a transfer. The exit awaits them
+    only if this node has data or restarts.
+    """
     PREPARING = auto()
     """The services move or store what cannot outlast the daemon."""
     WORKING = auto()
@@ -22,3 +30,53 @@ class Stage(Enum):
     """The last changes wait for the journal."""
     CATCHING_UP = auto()
     """A restart waits for undelivered messages."""
+
+
+class Reason(Enum):
+    """What an exit waits for. The value is its name in the log."""
+
+    TRANSFER = "a transfer"
+    SYNCHRONISATION = "the end of a state exchange"
+    VIEW = "the commit of durable state's view"
+    HELLOS = "the members' hellos"
+    JOB_TIMES = "the journal to take the times of jobs"
+    MOVES = "the moves of the AMF-aware services"
+    ACTION = "a running action"
+    NEXT_ACTION = "an action that is due"
+    SUCCESSOR = "a current replica"
+    LAST_VOTE = "the members that need this node's vote"
+    GUARD = "the guard's first report"
+    SERVICES = "the stops of the local services"
+    ANNOUNCEMENT = "the delivery of its announcement"
+    LOCKS = "the release of the local locks"
+    HOOKS = "the hooks"
+    ALERTS = "the alerts in flight"
+    TOKEN = "the token"
+    JOURNAL = "the journal"
+    MESSAGES = "undelivered messages"
+
+
+class ExitWait(NamedTuple):
+    """One thing for which the daemon delays its exit."""
+
+    reason: Reason
+    subject: str = ""
+    """The service or the data, if the reason has one."""
+    until: float = inf
+    """The time at which the daemon gives up. The limit of the stage applies too."""
+
+
+def has_time_left(waits: Iterable[ExitWait], now: float) -> bool:
+    return any(now < wait.until for wait in waits)
+
+
+@dataclass(slots=True)
+class ExitStatus:
+    """What the owner of the exit and the services know of each other."""
+
+    waits: tuple[ExitWait, ...] = ()
+    """The waits that delay the exit now. Only the owner writes them."""
+    progressed_at: float = -inf
+    """When AMF has last seen the stops wait for a running action, or -inf after a failure."""
+    stop_timeout: Callable[[], float] = lambda: 0.0
+    """Returns the seconds that amf.conf allows for the remaining stops, which is too costly for each poll."""

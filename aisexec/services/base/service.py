@@ -13,6 +13,7 @@ from aisexec.config.types.cluster import Cluster
 from aisexec.config.types.options import ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.icmap import Icmap
 from aisexec.journal.steps import Step
+from aisexec.services.base.exit import ExitStatus, ExitWait, Stage
 from aisexec.services.base.links import Links
 from aisexec.services.base.machine import Machine
 from aisexec.services.base.messages import ExecHeader, exec_id
@@ -169,6 +170,10 @@ class Context(Protocol):
     @property
     def mtu(self) -> int:
         """The payload size of a frame in bytes, as corosync counts it."""
+
+    @property
+    def exit_status(self) -> ExitStatus:
+        """The progress of the daemon's exit."""
 
     @property
     def others_are_stopping_processes(self) -> bool:
@@ -475,37 +480,17 @@ class Service:
         """Yield which members have the service's data, if there is any. See aisexec.node.exit.transfers."""
         return iter(())
 
-    @property
-    def is_settling(self) -> bool:
-        """True during a short exchange after a synchronisation or transfer, which a shutdown should await."""
-        return False
+    def advance_exit(self, stage: Stage) -> None:
+        """Do the work of a stage of the daemon's exit, and note its progress. This precedes `exit_waits`."""
 
-    def prepare_restart(self) -> bool:
-        """Move work that cannot outlast a restart. Return True to delay `on_leaving` and be called again."""
-        return False
-
-    def must_delay_exit(self) -> bool:
-        """Return True to delay `on_leaving`, because the daemon's exit would interrupt a running action."""
-        return False
+    def exit_waits(self, stage: Stage) -> Iterator[ExitWait]:
+        """Yield what this stage of the daemon's exit has to wait for. This must not change any state."""
+        return iter(())
 
     def on_leaving(self) -> bool:
         """Prepare to leave the ring. Return True if final messages were sent, which the node must wait for.
         """
         return False
-
-    @property
-    def is_stopping_processes(self) -> bool:
-        """True after `leaving` until the service has stopped its processes and announced that."""
-        return False
-
-    @property
-    def stop_timeout(self) -> float:
-        """The seconds that the configuration allows for stopping the service's remaining processes."""
-        return 0.0
-
-    def last_stop_progress(self) -> float:
-        """Return when the shutdown was last seen to wait for a running action, or -inf after a failure."""
-        return float("-inf")
 
     def hand_over(self, *, has_left_others: bool) -> object:
         """Return, as JSON types, what the next daemon should know after an orderly restart, or None.

@@ -23,6 +23,7 @@ from typing import ClassVar, Final, TypeVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Change
+from aisexec.services.base.exit import ExitWait, Reason, Stage
 from aisexec.services.base.machine import Writes
 from aisexec.services.base.messages import EXEC_HEADER, LEVEL_2_0_0
 from aisexec.services.base.replicas import Replicas
@@ -395,6 +396,12 @@ class Durable(Service):
             "changes_unsaved": max(0, agreement.position - agreement.stored) if self.is_writable else 0,
             "bytes": self._writer.size,
         }
+
+    def exit_waits(self, stage: Stage) -> Iterator[ExitWait]:
+        if stage is Stage.TRANSFERRING and self.is_settling:
+            yield ExitWait(Reason.VIEW)
+        if stage is Stage.WRITING and self.is_writing_unawaited:
+            yield ExitWait(Reason.JOURNAL)
 
     def on_leaving(self) -> bool:
         """Multicast LEAVE, so that the other nodes need not wait for this one."""

@@ -7,6 +7,7 @@ from unittest.mock import Mock
 
 from aisexec.config.types.options import ConfigResult, ExecutiveOptions, Reconfiguration
 from aisexec.icmap import Icmap
+from aisexec.services.base.exit import ExitStatus
 from aisexec.services.base.links import Links
 from aisexec.services.base.machine import Machine, NoMachine
 from aisexec.services.base.messages import PROTOCOL_LEVEL
@@ -63,6 +64,7 @@ class StageContext:
         self.standstill_at = 0.0
         self.is_up_to_date = True
         self.early_token = 0.0
+        self.exit_status = ExitStatus()
         self.others_are_stopping_processes = False
         self.mtu = 1410
         self.link_up = True

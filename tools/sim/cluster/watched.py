@@ -9,6 +9,7 @@ from typing import Protocol
 from aisexec.config.types.options import Reconfiguration
 from aisexec.node.effects import Event
 from aisexec.node.executive import Executive, ExecutiveOptions
+from aisexec.services.base.exit import ExitWait, Reason, Stage
 from aisexec.services.base.links import Links
 from aisexec.services.base.service import Client, Service
 from aisexec.services.base.slices import Pace
@@ -339,9 +340,11 @@ class WatchedExecutive(Executive):
         """Prepare to leave, and also wait if the plan makes this node's services slow to stop."""
         return super().prepare_leave(now) or self.node.programs_stopping
 
-    @property
-    def is_stopping_processes(self) -> bool:
-        return self.node.programs_stopping or super().is_stopping_processes
+    def exit_waits(self, stage: Stage) -> list[ExitWait]:
+        waits = super().exit_waits(stage)
+        if stage is Stage.STOPPING and self.node.programs_stopping:
+            waits.append(ExitWait(Reason.SERVICES))
+        return waits
 
     @property
     def stop_scale(self) -> float:

@@ -27,6 +27,7 @@ from typing import ClassVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.exchange import STATE_HEAD, Exchange, Origin, State
+from aisexec.services.base.exit import ExitWait, Reason, Stage
 from aisexec.services.base.lease import Lease
 from aisexec.services.base.messages import LEVEL_2_0_0, exec_id
 from aisexec.services.base.serials import MICROSECOND, Key
@@ -451,10 +452,11 @@ class Lck(Service):
     def _send_leave(self) -> None:
         self._outbox.send(Leave(self.context.wall_time))
 
-    @property
-    def is_stopping_processes(self) -> bool:
-        """True until local clients have released their locks and the Leave message is delivered."""
-        return self._leaving is not None and self._leaving.delays_shutdown(synchronised=self._synchronised)
+    def exit_waits(self, stage: Stage) -> Iterator[ExitWait]:
+        """Wait until local clients have released their locks and the Leave message is delivered."""
+        leaving = self._leaving
+        if stage is Stage.STOPPING and leaving and leaving.delays_shutdown(synchronised=self._synchronised):
+            yield ExitWait(Reason.LOCKS)
 
     # ------------------------------------------------------------- synchronisation
 

@@ -28,6 +28,7 @@ from typing import ClassVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.exchange import STATE_HEAD, Origin
+from aisexec.services.base.exit import ExitWait, Reason, Stage
 from aisexec.services.base.lease import configured_lease
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.quorum_wait import QuorumWait
@@ -181,8 +182,10 @@ class Msg(Service):
             yield Replicas("queues", self.context.members_with(SERVICE) - receivers, receivers)
             yield from self._times.replicas()
 
-    def must_delay_exit(self) -> bool:
-        return self._persistence is not None and self._persistence.time_keeper.is_checking
+    def exit_waits(self, stage: Stage) -> Iterator[ExitWait]:
+        is_writing_times = self._persistence is not None and self._persistence.time_keeper.is_checking
+        if stage is Stage.PREPARING and is_writing_times:
+            yield ExitWait(Reason.JOB_TIMES)
 
     def on_leaving(self) -> bool:
         if self._persistence is not None:

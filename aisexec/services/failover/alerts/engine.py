@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import ClassVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.exit_limits import ALERTS_TIMEOUT
+from aisexec.services.base.exit import ExitWait, Reason, Stage, has_time_left
 from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.base.service import Context, Message, Service
@@ -225,7 +226,7 @@ class Alerts(Service):
         # A daemon that restarts must be back within a lease, so it waits for nothing.
         self._leave_by = self.context.now + (0.0 if self.context.machine.is_restarting else ALERTS_TIMEOUT)
         self._on_units_changed(None)
-        return self.is_stopping_processes
+        return has_time_left(self.exit_waits(Stage.STOPPING), self.context.now)
 
     def hand_over(self, *, has_left_others: bool) -> object:
         """Pass on what a lone node has reported of the others, so that it does not report their loss again.
@@ -242,10 +243,10 @@ class Alerts(Service):
         for entry in typed(tuple[Reported, ...], part):
             self.history.apply(entry)
 
-    @property
-    def is_stopping_processes(self) -> bool:
-        if self._leave_by is None:
-            return False
+    def exit_waits(self, stage: Stage) -> Iterator[ExitWait]:
+        if stage is not Stage.STOPPING or self._leave_by is None:
+            return
         if self._hooks.is_busy and self._status.is_leaving:
-            return True
-        return bool(self._deliveries.runner.running or self._unsent) and self.context.now < self._leave_by
+            yield ExitWait(Reason.HOOKS)
+        if self._deliveries.runner.running or self._unsent:
+            yield ExitWait(Reason.ALERTS, until=self._leave_by)

@@ -16,6 +16,7 @@ from aisexec.config.types.cluster import Cluster
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.calls import request_table, with_client_state
 from aisexec.services.base.exchange import STATE_HEAD, Version
+from aisexec.services.base.exit import ExitWait, Stage
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.programs import Clean, ProgramEvent, Resumed, StopFailed
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
@@ -34,7 +35,7 @@ from aisexec.services.failover.amf.api.requests import Requests
 from aisexec.services.failover.amf.api.tracking import Tracking
 from aisexec.services.failover.amf.cluster.checksums import Checksums
 from aisexec.services.failover.amf.cluster.coordinator import Coordinator
-from aisexec.services.failover.amf.cluster.exit.restart_moves import RestartMoves
+from aisexec.services.failover.amf.cluster.exit.waits import ExitWaits
 from aisexec.services.failover.amf.cluster.failback import FailbackTimers
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.planned_moves import PlannedMoves
@@ -160,7 +161,7 @@ class Amf(Service):
         )
         self._service_lease = self._supervisor.service_lease
         self._maintenance = self._supervisor.maintenance
-        self._restart_moves = RestartMoves(status, local, takeover)
+        self._exit_waits = ExitWaits(status, local, takeover, self._supervisor)
         self._self_fencing = SelfFencing(status, local, takeover, self._service_lease, watchdog)
         self._coordinator = Coordinator(context, status, send, sync, takeover, handshake)
         self._replicas = ReplicaKeeper(
@@ -344,33 +345,19 @@ class Amf(Service):
         self._self_fencing.after_guard_event(event)
         self._supervisor.after_guard_event(event)
 
-    @property
-    def is_settling(self) -> bool:
-        """True while a restart would stop the services only because a member's hello is still to come."""
-        keeps_services = self.context.machine.is_restarting and self.local.is_busy
-        return keeps_services and not self._supervisor.readoption.has_all_hellos
+    def advance_exit(self, stage: Stage) -> None:
+        if stage is Stage.PREPARING and self.context.machine.is_restarting:
+            with self._handling():
+                self._exit_waits.restart_moves.advance()
+        else:
+            self._exit_waits.note_progress(stage)
 
-    def prepare_restart(self) -> bool:
-        with self._handling():
-            return self._restart_moves.advance()
-
-    def must_delay_exit(self) -> bool:
-        return self._supervisor.must_delay_exit()
-
-    def last_stop_progress(self) -> float:
-        return self._supervisor.exit_waits.last_progress()
+    def exit_waits(self, stage: Stage) -> Iterator[ExitWait]:
+        return self._exit_waits.of(stage)
 
     def on_leaving(self) -> bool:
         with self._handling():
             return self._supervisor.leave()
-
-    @property
-    def is_stopping_processes(self) -> bool:
-        return self._supervisor.is_stopping
-
-    @property
-    def stop_timeout(self) -> float:
-        return self.local.stop_timeout
 
     # Sending.
 

@@ -78,10 +78,6 @@ class NodeStatus:
     in_maintenance: bool = False
     """True if this node is in maintenance and every node that could take over knows it."""
     lifecycle: Lifecycle = Lifecycle.STARTING
-    awaited_successors: str = ""
-    """The services for whose replicas this node delays its shutdown."""
-    is_exit_delayed: bool = False
-    """True once a running action has delayed an exit that leaves the services running."""
     disagreeing: set[int] = field(default_factory=set)
     """The members whose checksum of assignments differs from this node's."""
     down_since: dict[str, float] = field(default_factory=dict)

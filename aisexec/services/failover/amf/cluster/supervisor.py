@@ -19,7 +19,6 @@ from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
 from aisexec.services.failover.amf.cluster.exit.handover import Handover
 from aisexec.services.failover.amf.cluster.exit.last_vote import LastVote
-from aisexec.services.failover.amf.cluster.exit.waits import ExitWaits
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.holdings import Holdings
 from aisexec.services.failover.amf.cluster.leftover_reports import LeftoverReports
@@ -82,7 +81,7 @@ class Supervisor:
         self._leaves_services_running = False
 
         self.holdings = Holdings(status, local)
-        self._handover = Handover(status, local, history, self.recheck)
+        self.handover = Handover(status, local, history, self.recheck)
         self.last_vote = LastVote(status, local, takeover.ledger, quorum, history)
         self.maintenance = Maintenance(self._context, status, local.reports)
         self.mismatch = ConfigMismatch(status, local.reports, takeover)
@@ -96,14 +95,11 @@ class Supervisor:
             status,
             local,
             self.readoption,
-            self._handover,
+            self.handover,
             self.maintenance,
             self.mismatch,
             self._leftover_reports,
             on_readoption=self.update_mode,
-        )
-        self.exit_waits = ExitWaits(
-            status, local, self._handover, self.last_vote, self.node_reports, takeover.ledger
         )
         self._unfencing = takeover.ledger.fences.unfencing
         self._unfencing.services = LocalServices(self._is_idle, self._stop_for_unfencing, self.recheck)
@@ -191,7 +187,7 @@ class Supervisor:
             host.is_back_late = False
         if self._status.is_leaving:
             has_term = self._takeover.claim is not Claim.NOTHING
-            host.mode = self._handover.update(host.mode, has_term=has_term)
+            host.mode = self.handover.update(host.mode, has_term=has_term)
         # In mode HOLD, the units still check what they run and restart it in place, unless that is barred.
         is_barred = self._unfencing.is_pending or self.maintenance.is_stored_as_on
         host.is_supervising = host.mode is Mode.HOLD and not is_barred
@@ -453,14 +449,6 @@ class Supervisor:
 
     # Shutdown.
 
-    def must_delay_exit(self) -> bool:
-        """Return True while the daemon would leave a service within a task, or without a successor."""
-        in_maintenance = self.maintenance.read()
-        may_keep = in_maintenance or self._context.machine.is_restarting
-        if may_keep and not restart_obstacle(self._local, self._takeover, in_maintenance=in_maintenance):
-            return self.exit_waits.would_interrupt()
-        return not in_maintenance and self.exit_waits.awaits_successor()
-
     def leave(self) -> bool:
         """Prepare for the daemon's exit. Return True if the daemon has to wait for AMF."""
         status = self._status
@@ -477,7 +465,7 @@ class Supervisor:
         is_counted_on = status.is_ready or local.is_busy or (is_awaited and local.is_known)
         self.last_vote.begin()
         if not status.is_leaving:
-            self._handover.begin(is_vote_needed=self.last_vote.is_vote_needed)
+            self.handover.begin(is_vote_needed=self.last_vote.is_vote_needed)
         if is_counted_on:
             status.advance(LifecycleEvent.STOP_WHILE_COUNTED_ON)
         else:
@@ -498,19 +486,3 @@ class Supervisor:
         has_fencing = self._takeover.ledger.fences.fencing.config.is_configured
         is_safe_from_fencing = self.readoption.has_all_hellos or not has_fencing
         return self._context.machine.is_restarting and is_safe_from_fencing
-
-    @property
-    def is_stopping(self) -> bool:
-        """True during shutdown while services still run, or while `NodeLeaving` is still to be delivered.
-
-        Without that message, the members would take the node for lost.
-        """
-        status = self._status
-        if self.last_vote.is_waiting:
-            return True
-        can_announce = self.exit_waits.can_announce_soon
-        if status.lifecycle is Lifecycle.STARTING_STOP_DEFERRED:
-            is_awaited = self._takeover.ledger.has_provider and len(self._context.members) > 1
-            return is_awaited and can_announce and self.exit_waits.is_in_gap()
-        is_unfinished = status.is_leaving and not self.node_reports.has_left
-        return is_unfinished and (self._local.is_busy or can_announce)

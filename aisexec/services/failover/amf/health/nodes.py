@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
+from aisexec.services.base.exit import Reason
 from aisexec.services.failover.amf.cluster.exit.awaited_actions import awaited_actions, last_actions
 from aisexec.services.failover.amf.health.view import Absence, View
 from aisexec.services.fencing.messages import Departure
@@ -85,12 +86,13 @@ def _describe_exit(view: View, nodeid: int) -> str:
     cluster = view.table.cluster
     if view.table.shutdowns.get(nodeid):
         return _describe_last_stops(view)
+    waits = view.exit_waits if nodeid == view.nodeid else {}
     if nodeid in view.stopping:
         subject = "It is shutting down"
         actions = list(awaited_actions(view.table, view.history, nodeid))
-    elif nodeid == view.nodeid and view.awaited_successors:
-        return f"It is about to shut down, and waits for a current replica of {view.awaited_successors}."
-    elif nodeid == view.nodeid and view.is_exit_delayed:
+    elif Reason.SUCCESSOR in waits:
+        return f"It is about to shut down, and waits for a current replica of {waits[Reason.SUCCESSOR]}."
+    elif Reason.ACTION in waits or Reason.NEXT_ACTION in waits:
         subject = "Its daemon is about to exit"
         actions = []
     else:

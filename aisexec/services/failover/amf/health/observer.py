@@ -161,8 +161,7 @@ class Observer:
             stuck=stuck_members(status, ledger),
             is_leader_key_blocked=self.notices.is_leader_key_blocked,
             stopping=status.table.stopping | ({context.nodeid} if status.is_leaving else set()),
-            is_exit_delayed=status.is_exit_delayed,
-            awaited_successors=status.awaited_successors,
+            exit_waits={wait.reason: wait.subject for wait in context.exit_status.waits},
             way_out=ledger.explain.way_out,
             unadmitted={
                 nodeid: ledger.explain.describe_admission(nodeid).advice

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from aisexec.config.types.cluster import Group
+from aisexec.services.base.exit import Reason
 from aisexec.services.corosync.quorum import MemberVotes
 from aisexec.services.failover.amf.messages import Leftover, StrayReport, Wait
 from aisexec.services.failover.amf.table.state import Table
@@ -129,10 +130,8 @@ class View:
     """True if the key-value store has no room for the election that a `leader_check` follows."""
     stopping: frozenset[int]
     """The members that are known to be shutting down."""
-    awaited_successors: str
-    """The services for whose replicas this node delays its shutdown."""
-    is_exit_delayed: bool
-    """True if this node's daemon waits for an action before it exits and leaves the services running."""
+    exit_waits: Mapping[Reason, str]
+    """What this node's daemon delays its exit for, each with its subject."""
 
     @property
     def accepts_commands(self) -> bool:

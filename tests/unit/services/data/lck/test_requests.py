@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from aisexec.services.base.deadlines import STALE_MAX
+from aisexec.services.base.exit import ExitWait, Reason, Stage
 from aisexec.services.data.lck.limits import LCK_CALLS_MAX
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
@@ -126,12 +127,12 @@ class TestLeaving:
             (1, LckNotice.LOST)
         ]
         node.pass_time(0.5)
-        assert node.lck.is_stopping_processes
+        assert list(node.lck.exit_waits(Stage.STOPPING)) == [ExitWait(Reason.LOCKS)]
         assert node.lck.table.locks, "nobody else gets it yet"
         holder.call(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, 1, 0)
         assert not node.lck.table.locks, "the local waiter must not get the lock"
         node.pass_time(0.1)
-        assert not node.lck.is_stopping_processes
+        assert not list(node.lck.exit_waits(Stage.STOPPING))
         assert not node.lck.table.opens
 
     def test_unresponsive_holder_is_awaited_while_processes_are_being_stopped(self) -> None:

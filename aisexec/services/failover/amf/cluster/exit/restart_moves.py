@@ -10,6 +10,7 @@ from math import inf
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.exit_limits import HANDOVER_WAIT_MAX
+from aisexec.services.base.exit import ExitWait, Reason
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.drivers.environment import Mode
@@ -30,9 +31,16 @@ class RestartMoves:
         self._takeover = takeover
         self._deadline = inf
         self._has_given_up = False
+        self.wait: ExitWait | None = None
+        """The restart's wait for the moves, as of the latest `advance`."""
 
-    def advance(self) -> bool:
-        """Begin the moves that are possible now. Return True while the restart has to wait."""
+    def advance(self) -> None:
+        """Begin the moves that are possible now."""
+        is_moving = self._begin_moves()
+        self.wait = ExitWait(Reason.MOVES, until=self._deadline) if is_moving else None
+
+    def _begin_moves(self) -> bool:
+        """Return True while the restart has to wait."""
         if self._has_given_up:  # a running action may still delay the restart
             return False
         status = self._status

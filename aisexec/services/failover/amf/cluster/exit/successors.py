@@ -6,8 +6,11 @@ only current copy away.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.exit_limits import SUCCESSOR_WAIT_MAX
+from aisexec.services.base.exit import ExitWait, Reason
 from aisexec.services.failover.amf.messages import WaitReason
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
@@ -28,13 +31,12 @@ class Successors:
         units = local.neighbours.units.values()
         self._units = [unit for unit in units if _is_settling(table, unit.group)]
 
-    def awaited(self) -> list[str]:
-        """Return the services for which the shutdown still waits."""
-        if self._local.host.context.now >= self._asked_at + SUCCESSOR_WAIT_MAX:
-            return []
+    def waits(self) -> Iterator[ExitWait]:
+        """Yield one wait that names all services without a successor, if there are any."""
         table = self._local.host.table
         sound = filter(self._is_sound, self._units)
-        return [unit.group.label for unit in sound if _expects_successor(table, unit.config)]
+        if services := [unit.group.label for unit in sound if _expects_successor(table, unit.config)]:
+            yield ExitWait(Reason.SUCCESSOR, ", ".join(services), self._asked_at + SUCCESSOR_WAIT_MAX)
 
     def _is_sound(self, unit: LocalUnit) -> bool:
         """Return False if the unit is removed, has failed meanwhile, or waits without a timeout."""

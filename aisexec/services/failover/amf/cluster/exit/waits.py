@@ -6,14 +6,17 @@ could go on for ever. The daemon therefore stops waiting after a failure.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from math import inf
 
 from aisexec.exit_limits import GAP_MAX, SYNC_WAIT
-from aisexec.services.failover.amf.cluster.exit.handover import Handover
-from aisexec.services.failover.amf.cluster.exit.last_vote import LastVote
+from aisexec.services.base.exit import ExitWait, Reason, Stage
+from aisexec.services.failover.amf.cluster.exit.restart_moves import RestartMoves
 from aisexec.services.failover.amf.cluster.exit.successors import Successors
-from aisexec.services.failover.amf.cluster.node_reports import NodeReports
+from aisexec.services.failover.amf.cluster.restarts import restart_obstacle
 from aisexec.services.failover.amf.cluster.status import Lifecycle, NodeStatus
+from aisexec.services.failover.amf.cluster.supervisor import Supervisor
+from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import WaitReason
 from aisexec.services.failover.amf.runner.inventory import State
@@ -21,90 +24,92 @@ from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.demotions import awaits_predecessor
 from aisexec.services.failover.amf.table.records import ACTIVE
-from aisexec.services.ledger.engine import Ledger
-from aisexec.totem.types import LOG_NOTICE
 
 
 class ExitWaits:
-    """Answers the questions that `Exit` repeats until the daemon exits."""
+    """AMF's answer to `Service.exit_waits`. Only `note_progress` starts a clock."""
 
     def __init__(
-        self,
-        status: NodeStatus,
-        local: LocalUnits,
-        handover: Handover,
-        last_vote: LastVote,
-        node_reports: NodeReports,
-        ledger: Ledger,
+        self, status: NodeStatus, local: LocalUnits, takeover: Takeover, supervisor: Supervisor
     ) -> None:
         self._status = status
         self._local = local
         self._context = local.host.context
-        self._handover = handover
-        self._last_vote = last_vote
-        self._node_reports = node_reports
-        self._ledger = ledger
+        self._takeover = takeover
+        self._supervisor = supervisor
         self._worked_at = -inf
         self._asked_at = inf
         self._successors: Successors | None = None
+        self.restart_moves = RestartMoves(status, local, takeover)
 
-    def is_in_gap(self) -> bool:
-        """Return True for GAP_MAX after the first question, and after each action."""
-        self._asked_at = min(self._asked_at, self._context.now)
-        return self._context.now < max(self._asked_at, self._worked_at) + GAP_MAX
+    def note_progress(self, stage: Stage) -> None:
+        """Start and renew the clocks of a stage."""
+        if stage is Stage.WORKING:
+            self._note_work()
+        elif stage is Stage.STOPPING:
+            if self._awaits_guard and not self._supervisor.last_vote.is_waiting:
+                self._asked_at = min(self._asked_at, self._context.now)
+            exit_status = self._context.exit_status
+            exit_status.progressed_at = self._last_progress()
+            exit_status.stop_timeout = lambda: self._local.stop_timeout
+
+    def of(self, stage: Stage) -> Iterator[ExitWait]:
+        """Yield the waits of a stage."""
+        is_restarting = self._context.machine.is_restarting
+        if stage is Stage.TRANSFERRING:
+            # A restart would stop the services only because a member's hello is still to come.
+            if is_restarting and self._local.is_busy and not self._supervisor.readoption.has_all_hellos:
+                yield ExitWait(Reason.HELLOS)
+        elif stage is Stage.PREPARING:
+            if is_restarting and self.restart_moves.wait is not None:
+                yield self.restart_moves.wait
+        elif stage is Stage.WORKING:
+            yield from self._waits_for_work()
+        elif stage is Stage.STOPPING:
+            yield from self._waits_for_stops()
 
     @property
-    def can_announce_soon(self) -> bool:
-        """True if `NodeLeaving` can be sent, or is worth the wait, as when several nodes stop together."""
-        status = self._status
-        if status.synchronised:
-            return True
-        if status.awaits_ledger_since is not None:
-            return self._context.now < status.awaits_ledger_since + SYNC_WAIT
-        # An earlier ring's announcement holds until this node is in an open term, so it is safe to leave now.
-        is_unannounced = status.lifecycle is not Lifecycle.LEFT
-        is_recent = self._context.now < status.synchronised_until + SYNC_WAIT
-        return is_unannounced and (is_recent or self._ledger.is_sync_harmless)
+    def _gap_ends_at(self) -> float:
+        return max(self._asked_at, self._worked_at) + GAP_MAX
 
-    def awaits_successor(self) -> bool:
-        """Return True while an exit that stops the services would leave one without a current replica."""
-        if self._successors is None:
-            self._successors = Successors(self._local)
-        services = "" if self._has_failed else ", ".join(self._successors.awaited())
-        if services and not self._status.awaited_successors:
-            self._context.log(LOG_NOTICE, f"Shutdown waits for a current replica of {services}")
-        self._status.awaited_successors = services
-        return bool(services)
+    # Before `on_leaving`. The node works as usual meanwhile, so that no failover waits.
 
-    def last_progress(self) -> float:
-        """Return when a shutdown has last waited for an action, or -inf after a failure."""
-        if self._last_vote.is_waiting:  # a failure of one service must not get the others killed
-            self._worked_at = self._context.now
-            return self._worked_at
-        if self._has_failed or not self._status.is_leaving:
-            return -inf
-        if any(map(_is_acting, self._local.occupied)) or self._handover.awaits_action:
-            self._worked_at = self._context.now
-        return self._worked_at
+    def _note_work(self) -> None:
+        in_maintenance = self._supervisor.maintenance.read()
+        if not self._keeps_services:
+            if self._successors is None and not in_maintenance:
+                self._successors = Successors(self._local)
+        elif not self._has_failed:
+            self._asked_at = min(self._asked_at, self._context.now)
+            if self._acting_unit() is not None:
+                self._worked_at = self._context.now
 
-    def would_interrupt(self) -> bool:
-        """Return True while an exit that leaves the services running would cut one of their tasks short.
-
-        The node works as usual meanwhile, so that no failover waits.
-        """
+    def _waits_for_work(self) -> Iterator[ExitWait]:
+        """Wait while the daemon would leave a service within a task, or without a current replica."""
         if self._has_failed:
-            return False
-        now = self._context.now
-        self._asked_at = min(self._asked_at, now)
+            return
+        if not self._keeps_services:
+            if self._successors is not None and not self._supervisor.maintenance.is_stored_as_on:
+                yield from self._successors.waits()
+        elif (unit := self._acting_unit()) is not None:
+            yield ExitWait(Reason.ACTION, unit.group.label)
+        elif any(map(_has_work_ahead, self._sound_units())):
+            yield ExitWait(Reason.NEXT_ACTION, until=self._gap_ends_at)
+
+    @property
+    def _keeps_services(self) -> bool:
+        """True if the exit is going to leave the services running."""
+        in_maintenance = self._supervisor.maintenance.is_stored_as_on
+        may_keep = in_maintenance or self._context.machine.is_restarting
+        return may_keep and not restart_obstacle(self._local, self._takeover, in_maintenance=in_maintenance)
+
+    def _sound_units(self) -> Iterator[LocalUnit]:
+        """Yield the units that have not failed during the wait."""
         known = *self._local.occupied, *self._local.neighbours.units.values()
-        units = [unit for unit in dict.fromkeys(known) if unit.failed_at < self._asked_at]
-        acting = next(filter(_is_acting, units), None) or self._target_of_move()
-        if acting is not None:
-            self._worked_at = now
-        if acting is not None and not self._status.is_exit_delayed:
-            self._status.is_exit_delayed = True
-            self._context.log(LOG_NOTICE, f"Shutdown waits for a running action of {acting.group.label}")
-        return acting is not None or (self.is_in_gap() and any(map(_has_work_ahead, units)))
+        return (unit for unit in dict.fromkeys(known) if unit.failed_at < self._asked_at)
+
+    def _acting_unit(self) -> LocalUnit | None:
+        return next(filter(_is_acting, self._sound_units()), None) or self._target_of_move()
 
     def _target_of_move(self) -> LocalUnit | None:
         """Return a unit that takes over when a stop has ended. Its service would otherwise go elsewhere."""
@@ -114,12 +119,59 @@ class ExitWaits:
         units = (unit for unit in self._local.neighbours.units.values() if unit.failed_at < self._asked_at)
         return next((unit for unit in units if awaits_predecessor(table, unit.config)), None)
 
+    # After `on_leaving`.
+
+    def _waits_for_stops(self) -> Iterator[ExitWait]:
+        """Wait for the stops, and for `NodeLeaving`, without which the members take the node for lost."""
+        if self._supervisor.last_vote.is_waiting:
+            yield ExitWait(Reason.LAST_VOTE)
+        if self._awaits_guard:
+            yield ExitWait(Reason.GUARD, until=self._gap_ends_at)
+        if self._status.is_leaving and not self._supervisor.node_reports.has_left:
+            if self._local.is_busy:
+                yield ExitWait(Reason.SERVICES)
+            elif self._can_announce_soon:
+                yield ExitWait(Reason.ANNOUNCEMENT)
+
+    @property
+    def _awaits_guard(self) -> bool:
+        """True if the members await `NodeLeaving`, which the node cannot send before the guard's report."""
+        if self._status.lifecycle is not Lifecycle.STARTING_STOP_DEFERRED:
+            return False
+        is_awaited = self._takeover.ledger.has_provider and len(self._context.members) > 1
+        return is_awaited and self._can_announce_soon
+
+    @property
+    def _can_announce_soon(self) -> bool:
+        """True if `NodeLeaving` can be sent, or is worth the wait, as when several nodes stop together."""
+        status = self._status
+        if status.synchronised:
+            return True
+        if status.awaits_ledger_since is not None:
+            return self._context.now < status.awaits_ledger_since + SYNC_WAIT
+        # An earlier ring's announcement holds until this node is in an open term, so it is safe to leave now.
+        is_unannounced = status.lifecycle is not Lifecycle.LEFT
+        is_recent = self._context.now < status.synchronised_until + SYNC_WAIT
+        return is_unannounced and (is_recent or self._takeover.ledger.is_sync_harmless)
+
+    def _last_progress(self) -> float:
+        """Note whether the shutdown waits for an action. Return when it last did, or -inf after a failure."""
+        if self._supervisor.last_vote.is_waiting:  # a failure of one service must not get the others killed
+            self._worked_at = self._context.now
+            return self._worked_at
+        if self._has_failed or not self._status.is_leaving:
+            return -inf
+        if any(map(_is_acting, self._local.occupied)) or self._supervisor.handover.awaits_action:
+            self._worked_at = self._context.now
+        return self._worked_at
+
     @property
     def _has_failed(self) -> bool:
         """True if a stop has failed, the lease has expired or the guard has died."""
         host = self._local.host
         is_guard_serving = host.has_guard_report and host.guard_stop_failure is None
-        return bool(self._local.inventory.stuck) or self._node_reports.owes_idle or not is_guard_serving
+        owes_idle = self._supervisor.node_reports.owes_idle
+        return bool(self._local.inventory.stuck) or owes_idle or not is_guard_serving
 
 
 def _has_work_ahead(unit: LocalUnit) -> bool:
