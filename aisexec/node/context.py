@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Protocol
 
 from aisexec.config.types.cluster import Cluster
@@ -67,6 +67,7 @@ class Node(Protocol):
     links: Links | None
     slices: Slices
     exit_status: ExitStatus
+    joined_in: dict[int, int]
     services: dict[int, Service]
 
     @property
@@ -186,6 +187,10 @@ class ServiceContext:
     @property
     def mtu(self) -> int:
         return self._executive.totem.mtu
+
+    @property
+    def joined_in(self) -> Mapping[int, int]:
+        return self._executive.joined_in
 
     @property
     def exit_status(self) -> ExitStatus:

@@ -7,7 +7,7 @@ from typing import cast
 
 from aisexec.exit_limits import SETTLE_TIMEOUT, SYNC_TIMEOUT, TRANSFER_TIMEOUT
 from aisexec.node.executive import Executive
-from aisexec.services.base.exit import ExitWait, Reason, Stage, has_time_left
+from aisexec.services.base.exit import ExitWait, Leavers, Reason, Stage, has_time_left
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.durable.engine import Durable
 from aisexec.services.ledger.engine import Ledger
@@ -25,11 +25,8 @@ class Transfers:
         self._sync_deadline = self._settle_deadline = inf
         self._transfers = ""
         """A description of the transfers that were awaited when the ring was last synchronised."""
-        self._leaving: dict[int, int | None] = {}
-        """`Executive.joined_in` for each member that has announced its shutdown.
-
-        The ledger forgets these members in each new ring. One that has joined again is staying. It may have
-        restarted so quickly that no ring lacked it.
+        self._leavers = Leavers()
+        """The members that have sent any leave message. One that only restarts loses its volatile data too.
         """
 
     @property
@@ -78,9 +75,8 @@ class Transfers:
         """Name the data that no staying member has yet, and its receivers. Return "" if there is none."""
         executive = self._executive
         if ledger := cast("Ledger | None", executive.services.get(Ledger.id)):
-            self._leaving.update((node, executive.joined_in.get(node)) for node in ledger.facts.ring.left)
-        leaving = {node for node, ring in self._leaving.items() if ring == executive.joined_in.get(node)}
-        staying = set(executive.totem.members) - leaving - {executive.nodeid}
+            self._leavers.note(ledger.facts.ring.left, executive.joined_in)
+        staying = self._leavers.staying(executive.totem.members, executive.joined_in) - {executive.nodeid}
         # A loading member is absent from some services, which therefore do not know that it lacks their data.
         durable = cast("Durable | None", executive.services.get(Durable.id))
         loading = durable.catching_up - durable.nodes if durable else frozenset()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 from math import inf
@@ -80,3 +80,24 @@ class ExitStatus:
     """When AMF has last seen the stops wait for a running action, or -inf after a failure."""
     stop_timeout: Callable[[], float] = lambda: 0.0
     """Returns the seconds that amf.conf allows for the remaining stops, which is too costly for each poll."""
+
+
+class Leavers:
+    """The members that are known to be leaving, in this ring or an earlier one.
+
+    A new ring forgets what its members have announced, so an exit has to remember it. A member that has
+    joined again is staying. It may have restarted so quickly that no ring lacked it, so the methods take
+    `Context.joined_in`. One that is still leaving repeats its message.
+    """
+
+    def __init__(self) -> None:
+        self._joined_in: dict[int, int | None] = {}
+
+    def note(self, nodes: Iterable[int], joined_in: Mapping[int, int]) -> None:
+        """Record that these nodes are leaving."""
+        self._joined_in.update((node, joined_in.get(node)) for node in nodes)
+
+    def staying(self, members: Iterable[int], joined_in: Mapping[int, int]) -> set[int]:
+        """Return those of `members` that are not leaving."""
+        leaving = {node for node, ring in self._joined_in.items() if joined_in.get(node, ring) == ring}
+        return set(members) - leaving

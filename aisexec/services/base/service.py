@@ -172,6 +172,10 @@ class Context(Protocol):
         """The payload size of a frame in bytes, as corosync counts it."""
 
     @property
+    def joined_in(self) -> Mapping[int, int]:
+        """The sequence number of the ring in which each member last joined this node."""
+
+    @property
     def exit_status(self) -> ExitStatus:
         """The progress of the daemon's exit."""
 

@@ -574,7 +574,6 @@ class Amf(Service):
         self.status.awaits_ledger_since = None
         self._reports.on_ring_ended()
         events.on_configuration(self.table, is_losing_members=change.transitional and bool(change.left))
-        self._supervisor.last_vote.on_joined(change.joined)
         if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
             self.context.machine.programs.announce()
         self._supervisor.recheck()

@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from aisexec.config.types.cluster import Kind
-from aisexec.exit_limits import HANDOVER_WAIT_MAX, PROGRESS_INTERVAL
-from aisexec.services.base.timers import Alarm
+from aisexec.exit_limits import HANDOVER_WAIT_MAX
 from aisexec.services.failover.amf.cluster.exit.awaited_actions import (
     awaited_actions,
     has_failed_to_stop,
     units_ahead,
     waits_for_scheduler,
 )
+from aisexec.services.failover.amf.cluster.exit.progress import Progress
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import NodeStopping
@@ -41,10 +41,7 @@ class Handover:
         self._reports = local.reports
         self._local = local
         self._on_overdue = on_overdue
-        self._timer: Alarm | None = None
-        """The timer for PROGRESS_INTERVAL, or None if no handover is in progress."""
-        self._began_at = 0.0
-        self._progressed_at = 0.0
+        self._progress = Progress(self._context)
         self._is_waiting = False
         """True while a local unit cannot begin to stop."""
         self._is_overdue = False
@@ -54,7 +51,7 @@ class Handover:
     @property
     def is_running(self) -> bool:
         """True while the scheduler moves this node's services."""
-        return self._timer is not None
+        return self._progress.is_watched
 
     def begin(self, *, is_vote_needed: bool) -> None:
         """Send `NodeStopping`, which asks the cluster to move this node's services.
@@ -73,22 +70,19 @@ class Handover:
         has_replica = any(unit.is_busy and status.table.has_replicas(unit.group) for unit in units)
         may_begin = host.mode is Mode.RUN or (host.mode is Mode.HOLD and (has_replica or is_vote_needed))
         if status.all_report and may_begin and self._local.is_busy and self._can_proceed:
-            self._began_at = self._progressed_at = self._context.now
-            self._timer = self._context.call_later(PROGRESS_INTERVAL, self._on_timer)
+            self._progress.watch(self._on_timer)
             self._reports.state(NodeStopping, self._report)
 
     def _on_timer(self) -> None:
         table = self._status.table
         nodeid = self._status.nodeid
-        now = self._context.now
-        self._timer = self._context.call_later(PROGRESS_INTERVAL, self._on_timer)
         is_following = self._local.host.mode is Mode.RUN and bool(self._local.awaiting_demotion)
         self.awaits_action = is_following or any(awaited_actions(table, self._history, nodeid))
         if self.awaits_action or not self._is_waiting:
-            self._progressed_at = now
+            self._progress.note()
         has_failed = any(has_failed_to_stop(table, unit) for unit in units_ahead(table, nodeid))
-        since = self._began_at if has_failed and not is_following else self._progressed_at
-        self._is_overdue = now >= since + HANDOVER_WAIT_MAX + receipt_time(table)
+        since = self._progress.began_at if has_failed and not is_following else self._progress.idle_since
+        self._is_overdue = self._context.now >= since + HANDOVER_WAIT_MAX + receipt_time(table)
         if self._is_overdue:
             self._on_overdue()
 
@@ -101,7 +95,7 @@ class Handover:
         `mode` is the mode that would apply without the shutdown. The handover outlasts the HOLD of a reload
         or a new ring, unless that ring may not run services.
         """
-        if self._timer is None:
+        if not self.is_running:
             return Mode.STOP
         status = self._status
         units = [unit for unit in self._local.neighbours.units.values() if unit.config.nodeid]
@@ -122,9 +116,7 @@ class Handover:
         Resuming the handover would make the units follow their assignments again, and so restart those that
         have stopped meanwhile.
         """
-        if self._timer is not None:
-            self._timer.cancel()
-        self._timer = None
+        self._progress.end()
         self.awaits_action = False
 
     @property

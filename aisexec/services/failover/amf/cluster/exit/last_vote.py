@@ -11,17 +11,18 @@ A mismatched member, such as a voter without amf.conf, has no table. The coordin
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Set
+from collections.abc import Callable, Set
 
-from aisexec.exit_limits import COMMIT_MARGIN, HANDOVER_WAIT_MAX, PROGRESS_INTERVAL, SYNC_WAIT_MAX
+from aisexec.exit_limits import COMMIT_MARGIN, HANDOVER_WAIT_MAX, SYNC_WAIT_MAX
+from aisexec.services.base.exit import Leavers
 from aisexec.services.base.service import Context
-from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.quorum import Forecast, Quorum
 from aisexec.services.failover.amf.cluster.exit.awaited_actions import (
     callback_time,
     last_actions,
     nodes_with_services,
 )
+from aisexec.services.failover.amf.cluster.exit.progress import Progress
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.messages import AmfMessage, ServicesStopped, ShutdownAnnounced
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
@@ -54,17 +55,15 @@ class LastVote:
         self._ledger = ledger
         self._quorum = quorum
         self._history = history
-        self._timer: Alarm | None = None
-        """The timer for PROGRESS_INTERVAL, or None until the daemon is about to exit."""
+        self._progress = Progress(self._context)
+        """It is watched from when the daemon is about to exit."""
         self._is_shutdown = False
         """False while the exit is a restart. systemd can replace a restart by a stop."""
-        self._leaving: set[int] = set()
-        """The nodes that have announced a shutdown, in this ring or an earlier one, and have not rejoined.
+        self._leavers = Leavers()
+        """The members that have announced a shutdown. One that only restarts keeps its vote.
 
         The first announcement in a new ring counts on these, because `Go` may precede a corrected one.
         """
-        self._began_at = 0.0
-        self._progressed_at = 0.0
         self._remaining = 0
         """The number of stops that were outstanding at the latest test for progress."""
         self._stopped_in_ring: int | None = None
@@ -78,14 +77,13 @@ class LastVote:
 
     def begin(self) -> None:
         """Announce the shutdown. This must precede `NodeStopping`, or services could begin to move."""
-        if self._timer is None:
-            self._began_at = self._progressed_at = self._context.now
-            self._timer = self._context.call_later(PROGRESS_INTERVAL, self._on_timer)
+        if not self._progress.is_watched:
+            self._progress.watch(self._on_timer)
             self.update()
 
     def update(self) -> None:
         """Decide again, and tell the members if the result has changed."""
-        if self._timer is not None:
+        if self._progress.is_watched:
             self._decide()
             self._reports.state(ShutdownAnnounced, self._announcement)
         if self._status.table.mismatched:
@@ -104,10 +102,6 @@ class LastVote:
         is_awaited = status.is_coordinator and any(map(status.table.shutdowns.get, status.table.mismatched))
         return ServicesStopped(status.ring_seq) if is_awaited and not self._has_services else None
 
-    def on_joined(self, nodes: Iterable[int]) -> None:
-        """Count on the nodes that join. One that is still shutting down repeats its announcement."""
-        self._leaving.difference_update(nodes)
-
     def _announcement(self) -> ShutdownAnnounced | None:
         self._decide()
         return ShutdownAnnounced(self._status.ring_seq, self.takes_quorum) if self._may_announce else None
@@ -120,7 +114,7 @@ class LastVote:
         status = self._status
         self._is_shutdown |= not self._context.machine.is_restarting
         if status.synchronised:
-            self._leaving.update(status.table.shutdowns)
+            self._leavers.note(status.table.shutdowns, self._context.joined_in)
         members = frozenset(self._context.members)
         if not self._may_announce or status.table.is_in_maintenance(status.nodeid):
             is_needed = False
@@ -133,12 +127,12 @@ class LastVote:
             is_needed = self.takes_quorum or self._is_needed(members, self._is_majority)
             is_needed = is_needed and self._is_majority(members)
         commit_time = self._ledger.facts.memory.charters.awaited_lease + COMMIT_MARGIN
-        self._awaits_commit &= is_needed and self._context.now < self._began_at + commit_time
+        self._awaits_commit &= is_needed and self._context.now < self._progress.began_at + commit_time
         self.takes_quorum = is_needed and not self._awaits_commit
 
     def _is_needed(self, members: Set[int], suffices: Callable[[Set[int]], bool]) -> bool:
         others = members - {self._status.nodeid}
-        if staying := others - self._leaving:
+        if staying := self._leavers.staying(others, self._context.joined_in):
             return not suffices(staying)
         # All members leave. With `two_node` or a quorum device, each may still have quorum by itself.
         return not all(suffices({nodeid}) for nodeid in others)
@@ -180,7 +174,6 @@ class LastVote:
     def _on_timer(self) -> None:
         context = self._context
         status = self._status
-        self._timer = context.call_later(PROGRESS_INTERVAL, self._on_timer)
         self.update()
         # Each action has its own timeout, but a node that receives nothing does not learn of its end.
         is_stalled = context.check_stall() is not None
@@ -195,9 +188,9 @@ class LastVote:
         else:
             is_progressing = context.now < status.synchronised_until + SYNC_WAIT_MAX
         if not self.takes_quorum or (is_progressing and not is_stalled):
-            self._progressed_at = context.now
+            self._progress.note()
         limit = HANDOVER_WAIT_MAX + callback_time(status.table) + receipt_time(status.table)
-        if self.is_waiting and context.now >= self._progressed_at + limit:
+        if self.is_waiting and context.now >= self._progress.idle_since + limit:
             self._is_overdue = True
             text = f"Shutdown continues, because no service has made progress for {limit:.0f} s"
             context.log(LOG_WARNING, text)

@@ -11,6 +11,7 @@ from math import inf
 
 from aisexec.exit_limits import GAP_MAX, SYNC_WAIT
 from aisexec.services.base.exit import ExitWait, Reason, Stage
+from aisexec.services.failover.amf.cluster.exit.progress import Progress
 from aisexec.services.failover.amf.cluster.exit.restart_moves import RestartMoves
 from aisexec.services.failover.amf.cluster.exit.successors import Successors
 from aisexec.services.failover.amf.cluster.restarts import restart_obstacle
@@ -37,8 +38,7 @@ class ExitWaits:
         self._context = local.host.context
         self._takeover = takeover
         self._supervisor = supervisor
-        self._worked_at = -inf
-        self._asked_at = inf
+        self._progress = Progress(self._context)
         self._successors: Successors | None = None
         self.restart_moves = RestartMoves(status, local, takeover)
 
@@ -48,7 +48,7 @@ class ExitWaits:
             self._note_work()
         elif stage is Stage.STOPPING:
             if self._awaits_guard and not self._supervisor.last_vote.is_waiting:
-                self._asked_at = min(self._asked_at, self._context.now)
+                self._progress.begin()
             exit_status = self._context.exit_status
             exit_status.progressed_at = self._last_progress()
             exit_status.stop_timeout = lambda: self._local.stop_timeout
@@ -68,10 +68,6 @@ class ExitWaits:
         elif stage is Stage.STOPPING:
             yield from self._waits_for_stops()
 
-    @property
-    def _gap_ends_at(self) -> float:
-        return max(self._asked_at, self._worked_at) + GAP_MAX
-
     # Before `on_leaving`. The node works as usual meanwhile, so that no failover waits.
 
     def _note_work(self) -> None:
@@ -80,9 +76,9 @@ class ExitWaits:
             if self._successors is None and not in_maintenance:
                 self._successors = Successors(self._local)
         elif not self._has_failed:
-            self._asked_at = min(self._asked_at, self._context.now)
+            self._progress.begin()
             if self._acting_unit() is not None:
-                self._worked_at = self._context.now
+                self._progress.note()
 
     def _waits_for_work(self) -> Iterator[ExitWait]:
         """Wait while the daemon would leave a service within a task, or without a current replica."""
@@ -94,7 +90,7 @@ class ExitWaits:
         elif (unit := self._acting_unit()) is not None:
             yield ExitWait(Reason.ACTION, unit.group.label)
         elif any(map(_has_work_ahead, self._sound_units())):
-            yield ExitWait(Reason.NEXT_ACTION, until=self._gap_ends_at)
+            yield ExitWait(Reason.NEXT_ACTION, until=self._progress.idle_since + GAP_MAX)
 
     @property
     def _keeps_services(self) -> bool:
@@ -106,7 +102,7 @@ class ExitWaits:
     def _sound_units(self) -> Iterator[LocalUnit]:
         """Yield the units that have not failed during the wait."""
         known = *self._local.occupied, *self._local.neighbours.units.values()
-        return (unit for unit in dict.fromkeys(known) if unit.failed_at < self._asked_at)
+        return (unit for unit in dict.fromkeys(known) if unit.failed_at < self._progress.began_at)
 
     def _acting_unit(self) -> LocalUnit | None:
         return next(filter(_is_acting, self._sound_units()), None) or self._target_of_move()
@@ -116,7 +112,8 @@ class ExitWaits:
         table = self._status.table
         if self._local.host.mode is not Mode.RUN or table.maintenance:
             return None
-        units = (unit for unit in self._local.neighbours.units.values() if unit.failed_at < self._asked_at)
+        began_at = self._progress.began_at
+        units = (unit for unit in self._local.neighbours.units.values() if unit.failed_at < began_at)
         return next((unit for unit in units if awaits_predecessor(table, unit.config)), None)
 
     # After `on_leaving`.
@@ -126,7 +123,7 @@ class ExitWaits:
         if self._supervisor.last_vote.is_waiting:
             yield ExitWait(Reason.LAST_VOTE)
         if self._awaits_guard:
-            yield ExitWait(Reason.GUARD, until=self._gap_ends_at)
+            yield ExitWait(Reason.GUARD, until=self._progress.idle_since + GAP_MAX)
         if self._status.is_leaving and not self._supervisor.node_reports.has_left:
             if self._local.is_busy:
                 yield ExitWait(Reason.SERVICES)
@@ -157,13 +154,13 @@ class ExitWaits:
     def _last_progress(self) -> float:
         """Note whether the shutdown waits for an action. Return when it last did, or -inf after a failure."""
         if self._supervisor.last_vote.is_waiting:  # a failure of one service must not get the others killed
-            self._worked_at = self._context.now
-            return self._worked_at
+            self._progress.note()
+            return self._progress.noted_at
         if self._has_failed or not self._status.is_leaving:
             return -inf
         if any(map(_is_acting, self._local.occupied)) or self._supervisor.handover.awaits_action:
-            self._worked_at = self._context.now
-        return self._worked_at
+            self._progress.note()
+        return self._progress.noted_at
 
     @property
     def _has_failed(self) -> bool:
