@@ -32,8 +32,6 @@ TOPS = ("aisexec", "guard", "ipc", "libais", "tools")
 
 NAMES = {"guard": "aisexec_guard", "ipc": "aisexec_ipc", "tools": "aisexec_tools"}
 """The package name under which each of these folders is installed."""
-EARLIER = {"ipc": "ipc/earlier"}
-"""The folders of the compatibility packages that keep old import names working."""
 
 # These are Debian's package names.
 COMPILER_PACKAGES = "gcc libc6-dev"
@@ -336,8 +334,8 @@ def main() -> None:
     packages = sorted(module_name(path.parent) for top in TOPS for path in Path(top).rglob("__init__.py"))
     modules = sorted(path for folder in FOLDERS for path in Path(folder).rglob("_*.pyx"))
     setup(
-        packages=[*packages, *EARLIER],
-        package_dir={NAMES.get(top, top): top for top in TOPS} | EARLIER,
+        packages=packages,
+        package_dir={NAMES.get(top, top): top for top in TOPS},
         cmdclass={"build_ext": BuildExtensions, "build_libais": BuildLibrary, "build_demo": BuildDemo},
         ext_modules=[*(extension(path) for path in modules), CLIENT_LIBRARY],
     )

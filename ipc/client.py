@@ -39,6 +39,12 @@ TOO_MANY_FILES: Final = "this program has too many open files: close some, or ra
 LISTENING_PAUSE: Final = 0.1
 """The seconds that a starting daemon may need between opening its first and its last service."""
 
+TOO_OLD: Final = (
+    "the running daemon is older than aisexec 1.11.0. Upgrade it as the manual's page 'Older releases'"
+    " describes, or use the libais and commands of its own release"
+)
+"""The refusal of a daemon without KEEPS_BACKLOGS, which also lacks requests that the library needs."""
+
 
 def connect(
     service: str,
@@ -52,11 +58,11 @@ def connect(
 
     If AISEXEC_SOCKET_DIR is set, only the daemon that listens in that directory is tried.
     max_msg_size: the requested size limit for requests and events, in bytes.
-    ring_sizes: lower limits for single rings, which save shared memory.  Older daemons ignore them.
+    ring_sizes: lower limits for single rings, which save shared memory.  corosync ignores them.
     timeout: seconds to wait for the handshake; None waits indefinitely, as the C libraries do.
     waiter: see the `waiting` module.  The default is gevent's if monkey patching is active.
     Raises IpcError with ECONNREFUSED (daemon not running), EAGAIN (not ready), EACCES (not permitted), ENOSYS
-    (no such service), EMFILE (out of descriptors) or ETIME (timeout).
+    (no such service), EPROTONOSUPPORT (daemon too old), EMFILE (out of descriptors) or ETIME (timeout).
     """
     waiter = waiter or default_waiter()
     sock = _find_service(service, waiter)
@@ -67,6 +73,8 @@ def connect(
             request = pack_request(max_msg_size, ring_sizes)
         answer = _handshake(sock, service, request, timeout, waiter)
         keeps_backlog = answer.connection >> 32 == KEEPS_BACKLOGS
+        if not keeps_backlog and service not in COROSYNC_SERVICES:
+            raise IpcError(errno.EPROTONOSUPPORT, TOO_OLD)
         try:
             rings = _open_rings(answer, service, ring_sizes)
         except IpcError:

@@ -83,7 +83,7 @@ class Connection(Channel):
         self.service = service
         self.max_msg_size = max_msg_size
         self.keeps_backlog = keeps_backlog
-        """False with corosync and up to release 1.10.0, which drop unread multicasts at a disconnect."""
+        """False with corosync, which drops unread multicasts at a disconnect."""
         self.waiter = waiter
         self.server_pid = _peer_pid(sock)
         self._sock = sock

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 AWAITED_KEY: Final = "runtime.aisexec.durable_waits_for"
 """The absent nodes that may have newer state, or OTHERS if their ids are unknown.
@@ -39,13 +39,3 @@ OTHERS: Final = "others"
 
 STORE_PAUSE_KEY: Final = "runtime.aisexec.store_pause"
 """The longest pause of the key-value store after the loss of another node, in ms.  0 means unknown."""
-
-if not TYPE_CHECKING:  # A type checker would otherwise accept any name from this module.
-
-    def __getattr__(name: str) -> object:
-        """Keep the released names of the functions that are now in aisexec_ipc.status.durable."""
-        if name not in ("describe_wait", "format_given_up", "format_nodes"):
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from importlib import import_module
-
-        return getattr(import_module("aisexec_ipc.status.durable"), name)

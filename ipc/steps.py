@@ -1,3 +1,3 @@
-"""A compatibility alias of `aisexec_ipc.status.advice`."""
+"""Loads the pickles that name this module: release 1.6.0 defined `Advice` here."""
 
 from aisexec_ipc.status.advice import *  # noqa: F403

@@ -98,8 +98,7 @@ class Handle(ServiceHandle[Never]):
     def health(self, *, services: bool = True) -> ClusterHealth:
         """Return the health of the cluster, its nodes and, if wanted, its services, as this node sees it.
 
-        Raises InvalidParamError if the daemon is too old for this call, and TryAgainError if the
-        membership or the configuration keeps changing during the call.
+        Raises TryAgainError if the membership or the configuration keeps changing during the call.
         """
         from aisexec_ipc.status.health import read_pages  # imported late, to keep other commands fast
 
@@ -120,7 +119,7 @@ class Handle(ServiceHandle[Never]):
         """Return the history of one entity or of all, oldest first.
 
         Unlike `history`, this includes the actions of steps, operators' commands and the events of nodes.
-        Raises NotExistError, or InvalidParamError if the daemon is too old for this call.
+        Raises NotExistError.
         """
 
         def page(skip: int) -> bytes:
@@ -142,7 +141,7 @@ class Handle(ServiceHandle[Never]):
     def standby_plan(self, node: str, position: int = 0) -> StandbyPlan:
         """Return the verdict on a node's standby, and a batch of its moves.  Nothing is changed.
 
-        Raises NotExistError, or InvalidParamError if the daemon is too old for this call.
+        Raises NotExistError.
         """
         from aisexec_ipc.status.rolling import StandbyPlan
 

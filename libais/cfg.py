@@ -56,7 +56,6 @@ from aisexec_ipc.layouts.cfg import (
 from aisexec_ipc.structure import NamedTuple
 from aisexec_ipc.waiting import Waiter
 from libais._common.handle import ServiceHandle
-from libais._common.records import record
 from libais._common.types import Dispatch
 from libais.errors import InvalidParamError, LibraryError, NameTooLongError, NotSupportedError
 
@@ -89,7 +88,6 @@ def __getattr__(name: str) -> Any:
     return IPv4Address | IPv6Address
 
 
-@record
 class Shutdown(NamedTuple):
     """An event that asks whether this node may shut down.
 
@@ -102,7 +100,6 @@ class Shutdown(NamedTuple):
     timed_out: bool = False
 
 
-@record
 class RingStatus(NamedTuple):
     """The status of one of this node's links.
 
@@ -115,7 +112,6 @@ class RingStatus(NamedTuple):
     status: str
 
 
-@record
 class LinkStatus(NamedTuple):
     """The status of one link to a node.  `mtu` is in bytes.  An unknown address is an empty string."""
 
@@ -128,7 +124,6 @@ class LinkStatus(NamedTuple):
     destination: str
 
 
-@record
 class NodeStatus(NamedTuple):
     """The transport's status of a node.  `links` always has eight entries, including disabled links."""
 

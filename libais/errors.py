@@ -50,6 +50,8 @@ class LibraryError(CsException):
 
 
 class VersionError(CsException):
+    """The daemon is too old for this library.  It keeps running."""
+
     code = CsError.VERSION
     advice = "the library and the daemon use different protocol versions"
 
@@ -283,4 +285,6 @@ def from_os_error(error: OSError, what: str) -> CsException:
     text = error.strerror or str(error)
     if error.errno == errno.EMFILE:  # the daemon is running, and the text already has the advice
         return LibraryError(f"{what}: {text}", advice="")
+    if error.errno == errno.EPROTONOSUPPORT:
+        return VersionError(what, advice=text)
     return from_code(from_errno(error.errno or 0) if error.errno else CsError.LIBRARY, f"{what}: {text}")

@@ -38,7 +38,6 @@ from aisexec_ipc.layouts.quorum import (
 from aisexec_ipc.structure import NamedTuple
 from aisexec_ipc.waiting import Waiter
 from libais._common.handle import ContextHandle
-from libais._common.records import record
 from libais._common.threads import threaded
 from libais._common.types import Dispatch, RingId
 from libais.errors import InvalidParamError, LibraryError
@@ -57,7 +56,6 @@ __all__ = [
 ]
 
 
-@record
 class QuorumChange(NamedTuple):
     """An event that reports whether this node's partition is quorate, and the node ids in it.
 
@@ -69,7 +67,6 @@ class QuorumChange(NamedTuple):
     members: tuple[int, ...]
 
 
-@record
 class NodeListChange(NamedTuple):
     """An event that reports the new members and the nodes that joined and left (model 1 only).
 

@@ -58,7 +58,6 @@ from aisexec_ipc.structure import NamedTuple
 from aisexec_ipc.waiting import Waiter
 from libais._common.buffers import as_bytes
 from libais._common.handle import ContextHandle
-from libais._common.records import record
 from libais._common.types import Dispatch, RingId
 from libais.errors import InvalidParamError, LibraryError
 
@@ -82,7 +81,6 @@ __all__ = [
 Name = str | bytes
 
 
-@record
 class Info(NamedTuple):
     """The vote information of a node (struct votequorum_info).
 
@@ -112,7 +110,6 @@ class Node(NamedTuple):
     state: NodeState
 
 
-@record
 class QuorumChange(NamedTuple):
     """An event that reports whether this node's partition is quorate, and the state of every known node.
 
@@ -125,7 +122,6 @@ class QuorumChange(NamedTuple):
     nodes: tuple[Node, ...]
 
 
-@record
 class ExpectedVotesChange(NamedTuple):
     """An event that reports new expected votes, set by an administrator or by a joining node."""
 
@@ -133,7 +129,6 @@ class ExpectedVotesChange(NamedTuple):
     expected_votes: int
 
 
-@record
 class NodeListChange(NamedTuple):
     """An event that reports a new ring and its members.  A `QuorumChange` reports the effect on quorum."""
 
@@ -142,7 +137,6 @@ class NodeListChange(NamedTuple):
     members: tuple[int, ...]
 
 
-@record
 class ExtraInfoChange(NamedTuple):
     """An event that reports the data published by a node's quorum device.  Empty `info` means removed."""
 

@@ -61,11 +61,8 @@ class AmfRequest(IntEnum):
     ADMIN = 24
     ATTRIBUTE = 25
     HEALTH = 26
-    """Release 1.3.4 answers this with INVALID_PARAM."""
     EVENTS = 27
-    """Release 1.5.0 answers this with INVALID_PARAM."""
     PLAN = 28
-    """Release 1.7.0 answers this with INVALID_PARAM."""
 
 
 class AmfNotice(IntEnum):

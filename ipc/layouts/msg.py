@@ -360,7 +360,7 @@ class MsgGetManyRequest(NamedTuple):
 
     The response is a header, followed by one GET response per message.  A MSG_TIMEOUT may follow the request.
     If no message is available, the daemon may then respond with one GET response that has a ticket, and so
-    save the client a GET.  Release 1.4.0 ignores the timeout.
+    save the client a GET.
     """
 
     id: WideI32

@@ -38,6 +38,9 @@ DELAY_MAX: Final = 365 * 24 * 3600 * 1000
 DOUBLINGS_MAX: Final = 64
 """This many doublings take a millisecond far beyond DELAY_MAX, and cannot overflow a float."""
 
+CAN_COUNT: Final = 2
+"""The lowest feature level of a daemon that knows COUNT."""
+
 CAN_UNCOUNT: Final = 3
 """The lowest feature level of a daemon that knows UNCOUNT."""
 
@@ -96,14 +99,14 @@ class WorkNotice(IntEnum):
     JOBS = 41
     """Delivers `number` jobs.  Each is a JOB structure followed by its data.
 
-    `call` is that of the last WANT that the daemon has read.  A daemon before 1.6.0 sends 0.
+    `call` is that of the last WANT that the daemon has read.
     """
     LOST = 42
     """The worker no longer holds the deliveries whose tags follow."""
     QUORUM = 43
     """`number` is 0 if the node has no quorum, and 1 if it has quorum again."""
     FEATURES = 44
-    """`number` is the feature level.  It is 0 unless all members support PUT_DELAYED to REQUEUE."""
+    """`number` is the daemon's feature level."""
     COUNTS = 45
     """The JOB_COUNTS of the queue follow."""
 

@@ -132,7 +132,7 @@ class _Record:
 class _Advised(_Record):
     """A record whose fields `next_step` and `may_lose_data` follow from its `advice`, if it has any.
 
-    A daemon before release 1.6.0 sends only those two fields.
+    They keep the daemon's text if this release does not know its advice.
     """
 
     advice: Advice = field(default=NO_ADVICE, kw_only=True)
@@ -310,7 +310,7 @@ class ClusterHealth(_Record):
     pending: tuple[str, ...] = field(default=(), kw_only=True)
     """What the cluster will finish by itself, apart from timers and from services that are `in_transition`.
 
-    Each phrase follows "waiting for". A daemon before release 1.9.0 sends none.
+    Each phrase follows "waiting for".
     """
 
     @property
@@ -427,7 +427,7 @@ def durable_health(
     others: Sequence[str] = (),
     describe: Callable[[str, str], tuple[str, Advice]] = describe_wait,
 ) -> DurableHealth:
-    """Judge durable state by the values of AWAITED_KEY and DISK_KEY, which release 1.3.4 publishes, too.
+    """Judge durable state by the values of AWAITED_KEY and DISK_KEY.
 
     `is_open` is False if the daemon knows of any other reason why it accepts no changes. `others` are
     the other members that cannot write their journals. For `lost` and `describe`, see `describe_wait`.

@@ -100,14 +100,14 @@ class RestartPlan:
     awaited_dependent: str = ""
     """One of those services that is starting, stopping or restarting."""
     followers: tuple[Follower, ...] = ()
-    """Empty if the service itself moves, and in the answer of a 1.8.0 daemon."""
+    """Empty if the service itself moves."""
 
     @classmethod
     def unpack(cls, document: bytes) -> Self:
         """Decode the result of `pack_plan`."""
         data = _known(cls, json.loads(document))
         data["units"] = tuple(UnitProgress(**_known(UnitProgress, unit)) for unit in data["units"])
-        data["followers"] = tuple(Follower(**_known(Follower, item)) for item in data.get("followers", ()))
+        data["followers"] = tuple(Follower(**_known(Follower, item)) for item in data["followers"])
         return cls(**data)
 
 

@@ -71,9 +71,7 @@ from libais.errors import (
 
 T = TypeVar("T")
 
-_NO_ACTIVE_REPLICA: Final = (
-    "the checkpoint has no active replica: call active_replica_set; an older daemon also says this of a loss"
-)
+_NO_ACTIVE_REPLICA: Final = "the checkpoint has no active replica: call active_replica_set"
 
 
 class Checkpoint(Closing):
@@ -179,7 +177,7 @@ class Checkpoint(Closing):
         return self._request(what, CKPT_CHECKPOINT_REQUEST.pack(head))
 
     def _creation(self) -> int:
-        """Return a number that is higher for a later checkpoint of this name, or 0 from an older daemon."""
+        """Return a number that is higher for a later checkpoint of this name, or 0 from a 1.13.0 daemon."""
         what = "saCkptCheckpointOpen"
         try:
             response = self._ask(what, CkptRequest.IDENTIFY)
@@ -412,7 +410,7 @@ class Checkpoint(Closing):
         wait blocks no other call.  Beyond `timeout`, the call waits or fails wherever `read` would.
         The result is a reset at the first call, after a call that failed or was interrupted, after a merge
         has replaced the checkpoint, and if too many sections have changed.  Call it from one thread at a
-        time.  Raises NotSupportedError if the daemon is too old.
+        time.
         """
         self._check_open("saCkptCheckpointChangesGet")
         try:
@@ -428,13 +426,7 @@ class Checkpoint(Closing):
     def _contents(self, keys: Iterable[bytes] | None) -> list[tuple[bytes, bytes]]:
         """Return the ids and data of the named sections that exist.  None names all sections."""
         wanted = None if keys is None else [key for key in keys if len(key) <= SECTION_ID_MAX]
-        try:
-            found = self._read_all() if wanted is None else list(self._read_named(wanted))
-        except InvalidParamError:  # the daemon is too old for these requests
-            if wanted is None:
-                with self.sections() as sections:
-                    wanted = [section.section_id for section in sections]
-            found = [(key, None) for key in wanted]
+        found = self._read_all() if wanted is None else list(self._read_named(wanted))
         contents = []
         for key, data in found:
             if data is not None:
@@ -475,7 +467,7 @@ class Checkpoint(Closing):
             return self._query(what, CKPT_CHECKPOINT_REQUEST.pack(head))[RESPONSE_HEADER.size :]
         except NoSectionsError:
             return None
-        except InvalidParamError:  # the daemon is too old for this request
+        except InvalidParamError:  # a daemon of 1.13.0 lacks this request
             with self.sections() as sections:
                 return next((section.section_id for section in sections), None)
 
@@ -496,7 +488,7 @@ class Checkpoint(Closing):
         request = pack_sections_request(identifier, self._number, keys, values)
         try:
             changed = self._request(what, request)[RESPONSE_HEADER.size :]
-        except InvalidParamError:  # the daemon is too old for this request
+        except InvalidParamError:  # a daemon of 1.13.0 lacks DELETE_SECTIONS
             return [False] * len(keys)
         if len(changed) != len(keys):
             raise LibraryError(f"{what}: the daemon's response does not match the requested sections")

@@ -19,7 +19,7 @@ from libais._common.sa_types import to_time
 from libais._common.timeouts import Countdown
 from libais.ckpt._handle import CheckpointHandle
 from libais.ckpt._types import Changes
-from libais.errors import BadHandleError, InvalidParamError, LibraryError, NotSupportedError
+from libais.errors import BadHandleError, LibraryError
 
 WHAT = "saCkptCheckpointChangesGet"
 
@@ -80,9 +80,5 @@ class Follower:
 
     def _follow(self) -> int:
         head = CkptCheckpointRequest(CkptRequest.FOLLOW, CKPT_CHECKPOINT_REQUEST.size, self._checkpoint)
-        try:
-            response = self._handle._query(WHAT, CKPT_CHECKPOINT_REQUEST.pack(head))
-        except InvalidParamError:  # the answer to an unknown request
-            advice = "the running daemon is too old to report changes: upgrade aisexec and restart it"
-            raise NotSupportedError(WHAT, advice=advice) from None
+        response = self._handle._query(WHAT, CKPT_CHECKPOINT_REQUEST.pack(head))
         return self._handle._unpack(WHAT, CKPT_FOLLOW_RESPONSE, response).ticket

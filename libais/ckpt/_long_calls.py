@@ -66,7 +66,7 @@ class LongCalls:
             )
             try:
                 self._change(what, within_ring_limit([CKPT_UPLOAD_REQUEST.pack(head), *piece]))
-            except (InvalidParamError, NotSupportedError):  # a node is too old, or the write too long
+            except (InvalidParamError, NotSupportedError):  # it is too long for the section, or to be atomic
                 return False
             offset += size
         return True
@@ -75,10 +75,9 @@ class LongCalls:
         """Read the parts from one state of the checkpoint."""
         with self._handle._long_call(what):
             while True:
-                if not self._pin(what, parts):
-                    return self._read(what, CkptRequest.READ, parts)
+                self._pin(what, parts)
                 try:
-                    results = self._read(what, CkptRequest.READ_PINNED, parts)
+                    results = self._read_pinned(what, parts)
                 except InterruptError:
                     continue
                 except (InvalidParamError, NotExistError):
@@ -87,19 +86,15 @@ class LongCalls:
                 self._query(what, self._plain(CkptRequest.UNPIN))
                 return results
 
-    def _pin(self, what: str, parts: ReadParts) -> bool:
+    def _pin(self, what: str, parts: ReadParts) -> None:
         keys = dict.fromkeys(section_id(name, what) for name, _, _ in parts)
         # A pin has no data, so its ids may fill the request.  One without vectors pins all sections.
         fits = CKPT_VECTOR.size * len(keys) + sum(map(len, keys)) <= DATA_MAX
         vectors = [Vector(key, 0, 0, 0) for key in keys] if fits else []
-        try:
-            self._query(what, within_ring_limit(pack_vectors(CkptRequest.PIN, self._number, vectors)))
-        except InvalidParamError:  # the daemon is too old
-            return False
-        return True
+        self._query(what, within_ring_limit(pack_vectors(CkptRequest.PIN, self._number, vectors)))
 
-    def _read(self, what: str, request: CkptRequest, parts: ReadParts) -> list[bytes]:
-        reading = Reading(parts, what)
+    def _read_pinned(self, what: str, parts: ReadParts) -> list[bytes]:
+        reading, request = Reading(parts, what), CkptRequest.READ_PINNED
         return reading.finish(lambda vectors: self._query(what, pack_vectors(request, self._number, vectors)))
 
     def _plain(self, request: CkptRequest) -> bytes:

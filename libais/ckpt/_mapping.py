@@ -58,9 +58,9 @@ class Mapping(Closing, Dictionary[Name]):
     - An assignment or deletion that has returned survives a crash of this program or this node.
     - All nodes see all changes in the same order.  Reads are local: they show every change acknowledged to a
       program on this node, and changes from other nodes shortly afterwards.
-    - An assignment is atomic, and a read returns one version of a value.  Beyond 1,000,000 bytes, this needs
-      release 1.11.0 on all nodes.  Of several concurrent `setdefault` calls in one partition, exactly one
-      wins.  `pop`, `popitem`, `clear` and `update` are not atomic.
+    - An assignment is atomic, and a read returns one version of a value.  Of several concurrent
+      `setdefault` calls in one partition, exactly one wins.  `pop`, `popitem`, `clear` and `update` are not
+      atomic.
     - Changes wait while the node has no quorum.  If both sides of a network partition could write, as without
       a quorum provider, one side's state replaces the other's entirely.  The log names the side.
     - A lost checkpoint raises CheckpointLostError, and never counts as a missing key.

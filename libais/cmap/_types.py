@@ -9,7 +9,6 @@ from aisexec_ipc.layouts.cmap import NUMBER_FORMATS, TrackEvent, ValueType
 from aisexec_ipc.structure import NamedTuple
 from libais._common.buffers import as_bytes
 from libais._common.misuse import misleading
-from libais._common.records import record
 
 if TYPE_CHECKING:
     from libais.cmap import Track
@@ -40,7 +39,6 @@ class Entry(NamedTuple):
     length: int
 
 
-@record
 @misleading(length="len(value.plain)")
 class Value(NamedTuple):
     """A cmap value with its type.
@@ -54,7 +52,6 @@ class Value(NamedTuple):
     raw: bytes
 
 
-@record
 class Notification(NamedTuple):
     """An event that reports a change of a tracked key.
 

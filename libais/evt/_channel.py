@@ -160,7 +160,7 @@ class Channel(Closing):
         filters = [(f.type, f.pattern) for f in map(to_filter, patterns)]
         tail = pack_filters(filters)
         size = EVT_SUBSCRIBE_REQUEST.size + len(tail)
-        if not are_filters_within_limits(len(filters), size):  # a daemon before 1.12.0 would disconnect
+        if not are_filters_within_limits(len(filters), size):  # the daemon would not name the limit
             pattern_bytes = sum(len(pattern) for _, pattern in filters)
             raise NoResourcesError(
                 f"saEvtEventSubscribe: {len(filters)} filters of {pattern_bytes} bytes",

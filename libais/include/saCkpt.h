@@ -192,7 +192,7 @@ typedef struct {
 /* Return the ids of the sections that were written, created, deleted or expired since the last call with this
  * handle. The first call reports a reset. If nothing has changed, wait up to `timeout` (0: not at all) without
  * blocking other calls, and then return SA_AIS_OK with no ids. Beyond `timeout`, the call waits or fails
- * wherever saCkptCheckpointRead() would. An older daemon gives SA_AIS_ERR_NOT_SUPPORTED. */
+ * wherever saCkptCheckpointRead() would. */
 SaAisErrorT saCkptCheckpointChangesGet(SaCkptCheckpointHandleT checkpointHandle, SaTimeT timeout,
                                        SaCkptChangesT *changes);
 

@@ -424,7 +424,7 @@ class Handle(WaitingHandle[Lost]):
         """Return the seconds, from this call, for which no other node can take over a lock that is not lost.
 
         This holds even if the daemon hangs and cannot report a loss.  The result is infinite if other nodes
-        never take over automatically, or if the daemon is too old to report it.
+        never take over automatically.
         """
         return seconds_left(self._request("lease_left", LEASE_QUERY))
 

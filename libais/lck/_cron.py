@@ -4,8 +4,7 @@ Cron starts a job on each node by that node's clock.  If the clocks differ or th
 free again when the next node starts.  So the node that runs the job records its clock reading in a shared
 checkpoint, and a node that starts at the same time by its own clock is running the same occurrence.
 
-Each occurrence has its own section, because a node with a slow clock may start an earlier one.  One more
-section per job holds the latest occurrence; releases before 1.3.3 use only that section.
+Each occurrence has its own section, because a node with a slow clock may start an earlier one.
 """
 
 from __future__ import annotations
@@ -26,11 +25,11 @@ class Job:
     def __init__(self, lock: str, program: str, at: float) -> None:
         """Identify the job by lock and program, since jobs may share a lock.  `at` is a time.time() value."""
         name = f"{lock}\0{program}".encode("utf-8", "surrogateescape")
-        last = hashlib.blake2b(name, digest_size=16).digest()
-        before, now, behind = (b"%b%x" % (last, int(at // SAME_TIME) + step) for step in (-1, 0, 1))
+        job = hashlib.blake2b(name, digest_size=16).digest()
+        before, now, behind = (b"%b%x" % (job, int(at // SAME_TIME) + step) for step in (-1, 0, 1))
         self.at = at
-        self.to_read = last, before, now, behind
-        self.to_write = last, now
+        self.to_read = before, now, behind
+        self.section = now
 
     def note(self, nodeid: int) -> bytes:
         """Return the record that the node writes when it starts the job."""

@@ -10,7 +10,7 @@ from aisexec_ipc._cleanup import Finally
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.lck import LCK_LOCK_RESPONSE, LckFlag, LckGrantedNotice, LckRequest, LckStatus
 from libais._common.gate import Gate
-from libais.errors import BadFlagsError, CsException, TryAgainError, from_code
+from libais.errors import CsException, TryAgainError, from_code
 from libais.lck._codec import LOCK_CALL, lock_request, time_until
 from libais.lck._locks import Lock
 from libais.lck._watch import READER_DELAY
@@ -99,6 +99,6 @@ def _try_lock(handle: Handle, lock: Lock, timeout: float | None, name: bytes) ->
     request = lock_request(LckRequest.LOCK, lock, timeout, name, TRY_FLAGS)
     try:
         outcome = LCK_LOCK_RESPONSE.unpack(handle._request(LOCK_CALL, request, retry_for=0.0))
-    except (TryAgainError, BadFlagsError):  # a daemon of release 1.9.0 does not know TIMED
+    except TryAgainError:
         return 0
     return outcome.number if outcome.status == LckStatus.GRANTED else 0

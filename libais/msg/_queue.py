@@ -194,10 +194,7 @@ class Queue(Closing):
 
         size = MSG_GET_MANY_REQUEST.size + MSG_TIMEOUT.size
         head = MSG_GET_MANY_REQUEST.struct.pack(MsgRequest.GET_MANY, size, self.number, min(most, ANY_NUMBER))
-        try:
-            answer = self._handle._request(what, head + MSG_TIMEOUT.pack(to_time(timeout)), late=keep)
-        except InvalidParamError:  # daemons before 1.3 lack GET_MANY
-            return 0
+        answer = self._handle._request(what, head + MSG_TIMEOUT.pack(to_time(timeout)), late=keep)
         if len(answer) == RESPONSE_HEADER.size + MSG_RECEIVED_RESPONSE.size and not self._late:
             ticket = MSG_RECEIVED_RESPONSE.unpack(answer, RESPONSE_HEADER.size).ticket
             if ticket:

@@ -22,6 +22,7 @@ from aisexec_ipc.layouts.msg import DATA_MAX
 from aisexec_ipc.layouts.msg_work import (
     BACKOFF,
     BATCH_BYTES_MAX,
+    CAN_COUNT,
     CAN_UNCOUNT,
     JOB_COUNTS,
     MILLISECONDS,
@@ -54,6 +55,7 @@ from libais.errors import (
     NoResourcesError,
     TimedOutError,
     TooBigError,
+    VersionError,
 )
 from libais.limits import RETRY_PAUSE_MAX, RETRY_PAUSE_MIN
 from libais.msg import _held
@@ -111,7 +113,6 @@ class WorkQueue(WorkCalls):
     the handle's `retry_for`.  A call that times out raises NoQuorumError if the node has no quorum.
     A call waits up to a second beyond its timeout for the answer to a request that it has already sent.
     A work queue cannot be opened with `Handle.open`, and cannot join a queue group.
-    Delays, `backoff`, `extend`, `keep` and `requeue` raise NotSupportedError until all nodes support them.
     """
 
     def __init__(self, connection: Connection, name: bytes, default_timeout: float) -> None:
@@ -204,7 +205,6 @@ class WorkQueue(WorkCalls):
         request, head = WorkRequest.PUT, b""
         if delay and (milliseconds := to_delay(delay, self._what)):
             request, head = WorkRequest.PUT_DELAYED, MILLISECONDS.pack(milliseconds)
-            self._require_features("put")
         deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
         done, most = 0, len(jobs)
         while done < len(jobs):
@@ -240,7 +240,6 @@ class WorkQueue(WorkCalls):
         packed_name(self._what, name)  # checks the length
         if name == self.name:
             raise InvalidParamError(self._what, advice="dead_letter must name another queue")
-        self._require_features("requeue")
         # Without this bound, the call would not end while workers keep rejecting the jobs.
         total, done = (yield from self._move_back(name, 0, 0, timeout)), 0
         while done < total and (moved := (yield from self._move_back(name, total - done, done, timeout))):
@@ -267,6 +266,9 @@ class WorkQueue(WorkCalls):
         return await self._arun(self._count(timeout))
 
     def _count(self, timeout: float | None) -> Steps[JobCounts]:
+        if self._feature_level < CAN_COUNT:
+            advice = "the running daemon is older than aisexec 1.13.0. Upgrade it"
+            raise VersionError(f"{self._what}: counts", advice=advice)
         deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
         while True:
             error, _ = yield from self._call(WorkRequest.COUNT, 0, b"", deadline)
@@ -414,7 +416,7 @@ class WorkQueue(WorkCalls):
         due = self._unsettled.note_wait(caller, self._prefetch, now)
         if due > now:
             return min(due, collections.due, now + stall_time)
-        can_uncount = (self._feature_level or 0) >= CAN_UNCOUNT
+        can_uncount = self._feature_level >= CAN_UNCOUNT
         remedy = self._uncount_oldest() if can_uncount else self._reject_oldest()
         if remedy is None:
             return now + _STALL_RETRY
@@ -540,14 +542,11 @@ class WorkQueue(WorkCalls):
         for job in jobs:
             seconds = self._backoff.after(job.deliveries) if delay is None and self._backoff else delay
             groups.setdefault(to_delay(seconds or 0.0, self._what), []).append(job)
-        if any(groups):
-            self._require_features("nack")
         return groups
 
     def _extend(self, job: Job, seconds: float | None, timeout: float | None) -> Steps[None]:
         if seconds is not None and not seconds > 0:
             raise InvalidParamError(f"{self._what}: extend", advice="seconds must be positive")
-        self._require_features("extend")
         milliseconds = 0 if seconds is None else math.ceil(min(1000 * seconds, TIME_END))
         body = MILLISECONDS.pack(milliseconds) + pack_tags([job._tag])
         deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
@@ -574,13 +573,12 @@ class WorkQueue(WorkCalls):
 
     def _begin_keeping(self, job: Job, block: object, timeout: float | None) -> Steps[None]:
         self._kept[block] = job._tag
-        self._require_features("keep")
         yield from self._extend(job, math.inf, timeout)
 
     def _end_keeping(self, job: Job, block: object, timeout: float | None) -> Steps[None]:
         """Start the timeout again after the job's last `keep` block.  Nothing depends on the answer."""
         self._kept.pop(block, None)
-        if job._tag not in self._kept.values() and self._feature_level is not None:
+        if job._tag not in self._kept.values():
             self._note_limit(job._tag, None)
             body = MILLISECONDS.pack(0) + pack_tags([job._tag])
             deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
@@ -604,13 +602,9 @@ class WorkQueue(WorkCalls):
                 if failure.errno != errno.EAGAIN:
                     raise
                 error = CsError.TRY_AGAIN
-            if error == CsError.INVALID_PARAM:
-                error = CsError.NOT_SUPPORTED  # the arguments are valid, so the daemon lacks this request
-            elif error == CsError.OK:
+            if error == CsError.OK:
                 error, _ = yield from self._result(call, deadline)
             if error == CsError.OK:
-                if backoff is not None:
-                    self._require_features("backoff")
                 return
             if error != CsError.TRY_AGAIN or time.monotonic() >= deadline:
                 raise self._error("declare", error)
@@ -669,7 +663,7 @@ class WorkQueue(WorkCalls):
         kind, _, error, call, number = WORK_NOTICE.struct.unpack_from(notice)
         if kind == WorkNotice.JOBS:
             # Jobs for a withdrawn WANT can arrive after the next WANT was sent, which then stays in force.
-            if call in (self._want, 0):
+            if call == self._want:
                 self._want = 0
             for tag, serial, nodeid, deliveries, data in unpack_jobs(notice):
                 self._ready[tag] = Job(data, deliveries, MessageId(nodeid, serial), self, tag, Anchor())

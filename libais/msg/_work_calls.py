@@ -29,7 +29,6 @@ from libais.errors import (
     CsException,
     InvalidParamError,
     NoQuorumError,
-    NotSupportedError,
     TimedOutError,
     from_code,
     from_os_error,
@@ -57,10 +56,6 @@ _ADVICE: Final[dict[int, str]] = {
     CsError.QUEUE_FULL: "the workers do not keep up; add workers, or use a longer timeout",
     CsError.NO_RESOURCES: "the limit `queues` or `bytes` in section msg of corosync.conf is reached",
 }
-
-_UPGRADE: Final = (
-    "delays, backoff, extend, keep and requeue need aisexec 1.6.0 on all nodes; finish the upgrade first"
-)
 
 
 def open_request(
@@ -108,8 +103,8 @@ class WorkCalls(Closing):
         self._results: dict[int, tuple[int, int] | None] = {}
         """The error and number that answer each call in flight, or None until they arrive."""
         self._has_quorum = True
-        self._feature_level: int | None = None
-        """None if the daemon does not even know the requests that depend on this."""
+        self._feature_level = 0
+        """The daemon reports this before it confirms the declaration."""
 
     def _on_notice(self, notice: bytes) -> None:
         raise NotImplementedError
@@ -148,8 +143,6 @@ class WorkCalls(Closing):
 
     def _error(self, call: str, code: int, advice: Mapping[int, str] = _ADVICE) -> CsException:
         what = f"{self._what}: {call}"
-        if code == CsError.NOT_SUPPORTED and call != "declare":
-            return NotSupportedError(what, advice=_UPGRADE)
         if code not in (CsError.TIMEOUT, CsError.TRY_AGAIN):
             return type(from_code(code, what))(what, code=code, advice=advice.get(code))
         if not self._has_quorum:
@@ -206,10 +199,6 @@ class WorkCalls(Closing):
             if is_deferred and not answer() and time.monotonic() > end + BLOCKED_LOOP:
                 yield Wait(answer, time.monotonic() + ROUND_TRIP)  # the daemon may have just been woken
             return self._results[call] or (CsError.TIMEOUT, 0)
-
-    def _require_features(self, call: str) -> None:
-        if not self._feature_level:
-            raise NotSupportedError(f"{self._what}: {call}", advice=_UPGRADE)
 
 
 def back_off(pause: float, deadline: float) -> Steps[float]:

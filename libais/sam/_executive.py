@@ -35,7 +35,7 @@ def has_ring_stood_still(seconds: float) -> bool:
             return statistics.get_uint64("stats.srp.time_since_standstill") < seconds * 1000
     except (TryAgainError, deadline.Expired):  # the daemon is synchronising, or is paused
         return True
-    except CsException:  # no daemon runs, or it is corosync or an older release, or this user has no access
+    except CsException:  # no daemon runs, or it is corosync, or this user has no access
         return False
 
 

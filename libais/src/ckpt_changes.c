@@ -17,8 +17,6 @@ static SaAisErrorT get_ticket(struct ckpt_checkpoint *checkpoint, uint64_t *tick
         return SA_AIS_OK;
     result = ais_call(ckpt_service_of(checkpoint)->base.connection, &part, 1, SA_TIME_MAX, &response,
                       sizeof response);
-    if (result == SA_AIS_ERR_INVALID_PARAM) /* an older daemon's answer to an unknown request */
-        return SA_AIS_ERR_NOT_SUPPORTED;
     if (result == SA_AIS_OK) {
         *ticket = response.ticket;
         __atomic_store_n(&checkpoint->ticket, *ticket, __ATOMIC_SEQ_CST);

@@ -175,9 +175,7 @@ static SaAisErrorT read_pinned(struct ckpt_transfer *t, SaCkptIOVectorElementT *
         t->done = 0;
         result = pin(t);
         is_pinned = result == SA_AIS_OK;
-        if (result == SA_AIS_ERR_INVALID_PARAM) /* an older daemon's answer to an unknown request */
-            result = SA_AIS_OK;
-        t->request->id = is_pinned ? CKPT_REQUEST_READ_PINNED : CKPT_REQUEST_READ;
+        t->request->id = CKPT_REQUEST_READ_PINNED;
         while (result == SA_AIS_OK && t->at < t->count)
             result = read_some(t, elements, bad);
     } while (result == SA_AIS_ERR_INTERRUPT);

@@ -45,7 +45,7 @@ static SaAisErrorT send_pieces(const struct upload *upload)
         }
         result = ais_call(ckpt_service_of(upload->checkpoint)->base.connection, upload->parts, count,
                           SA_TIME_MAX, &response, sizeof response);
-        if (result == SA_AIS_ERR_INVALID_PARAM) /* an older daemon's answer to an unknown request */
+        if (result == SA_AIS_ERR_INVALID_PARAM) /* too long for the section: the first part gets the final error */
             return SA_AIS_ERR_NOT_SUPPORTED;
         if (result != SA_AIS_OK)
             return result;

@@ -11,6 +11,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "cpg_protocol.h"
 #include "ipc_protocol.h"
 
 /* The message size that all of corosync's libraries request. */
@@ -133,7 +134,7 @@ static SaAisErrorT open_ring(ipc_ring **ring, uint8_t base[IPC_RING_NAME_SIZE], 
     return result == 0 ? SA_AIS_OK : error_from_errno(-result);
 }
 
-static SaAisErrorT handshake(struct ais_connection *c, struct connect_response *response)
+static SaAisErrorT handshake(struct ais_connection *c, const char *service, struct connect_response *response)
 {
     struct connect_request request = {
         .id = IPC_CONNECT_ID, .size = sizeof request, .max_msg_size = MESSAGE_BYTES_REQUESTED};
@@ -146,6 +147,10 @@ static SaAisErrorT handshake(struct ais_connection *c, struct connect_response *
     result = receive_response(c->fd, response);
     if (result != SA_AIS_OK)
         return result;
+    /* A daemon before release 1.11.0 lacks this mark, and requests that the library needs. corosync lacks it too,
+     * but offers only CPG. */
+    if (response->connection >> 32 != IPC_KEEPS_BACKLOGS && strcmp(service, CPG_SERVICE_NAME) != 0)
+        return SA_AIS_ERR_VERSION;
     if (getsockopt(c->fd, SOL_SOCKET, SO_PEERCRED, &server, &size) == 0)
         c->server = server.pid;
     c->message_max = response->max_msg_size;
@@ -172,7 +177,7 @@ SaAisErrorT ais_connect_in(struct ais_connection **connection, const char *direc
     if (c != NULL && response != NULL) {
         result = open_socket(&c->fd, directory, service, absent);
         if (result == SA_AIS_OK) {
-            result = handshake(c, response);
+            result = handshake(c, service, response);
             /* A daemon that stops closes the socket without a refusal, and then removes the rings. */
             if (result == SA_AIS_ERR_LIBRARY && response->error == 0 && ais_has_hung_up(c))
                 result = absent;

@@ -1,4 +1,4 @@
-"""A program connects while the daemon stops."""
+"""A program connects while the daemon stops, or to one that is too old."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import libais
 from aisexec_ipc import client
 from aisexec_ipc.addresses import DIRECTORY_VARIABLE
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.headers import CONNECT_RESPONSE, CONNECTION_TYPE_SHM
+from aisexec_ipc.layouts.headers import CONNECT_RESPONSE, CONNECTION_TYPE_SHM, KEEPS_BACKLOGS
 from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_tools.testing import dev_node
 
@@ -46,16 +46,21 @@ def test_program_connects_to_the_next_daemon_if_the_first_stops_after_its_answer
 
 
 @pytest.mark.parametrize(
-    ("answers", "stops", "expected"),
-    [(False, True, CsError.TRY_AGAIN), (True, True, CsError.TRY_AGAIN), (True, False, CsError.LIBRARY)],
+    ("answers", "stops", "mark", "expected"),
+    [
+        (False, True, KEEPS_BACKLOGS, CsError.TRY_AGAIN),
+        (True, True, KEEPS_BACKLOGS, CsError.TRY_AGAIN),
+        (True, False, KEEPS_BACKLOGS, CsError.LIBRARY),
+        (True, False, 0, CsError.VERSION),
+    ],
 )
 def test_c_library_reports_a_daemon_that_stops_like_one_that_is_not_running(
-    answers, stops, expected, tmp_path_factory
+    answers, stops, mark, expected, tmp_path_factory
 ):
     directory = tmp_path_factory.mktemp("mock")
     missing = os.fsencode(directory / "ring")
     answer = CONNECT_RESPONSE.unpack(bytes(CONNECT_RESPONSE.size))._replace(
-        connection_type=CONNECTION_TYPE_SHM, max_msg_size=MESSAGE_SIZE, request=missing
+        connection_type=CONNECTION_TYPE_SHM, max_msg_size=MESSAGE_SIZE, connection=mark << 32, request=missing
     )
     command = [sys.executable, "-c", INITIALIZE, Path(libais.get_library_dir(), "libais.so.1")]
     with socket.socket(socket.AF_UNIX) as listener:

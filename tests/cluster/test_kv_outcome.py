@@ -14,8 +14,6 @@ from aisexec_tools.testing import dev_node
 from libais import kv
 from tests.conftest import variant
 from tests.harness.config_file import Settings
-from tests.harness.node import python_of
-from tests.harness.released import BUILD_TIMEOUT, WITHOUT_DEADLINES, released
 from tests.harness.shared.cluster.kv import frozen
 
 TIMEOUT = 60.0
@@ -169,19 +167,3 @@ def test_deadlines_hold_between_time_namespaces(new_cluster, monkeypatch, daemon
     cluster.start()
     python = [*in_time_namespace(program), sys.executable]
     assert value_after_a_late_write(cluster[1], python) == "first"
-
-
-@pytest.mark.tier("ci")
-@pytest.mark.timeout(BUILD_TIMEOUT + 120)
-def test_an_older_library_writes_without_deadlines(new_cluster):
-    cluster = new_cluster("a", Settings("udpu", quorum=QUORUM))
-    cluster.start()
-    assert value_after_a_late_write(cluster[1], [python_of(released(WITHOUT_DEADLINES))]) == "late"
-
-
-@pytest.mark.tier("ci")
-@pytest.mark.timeout(BUILD_TIMEOUT + 120)
-def test_an_older_daemon_ignores_deadlines(new_cluster):
-    cluster = new_cluster("a", Settings("udpu", quorum=QUORUM, checkout=released(WITHOUT_DEADLINES)))
-    cluster.start()
-    assert value_after_a_late_write(cluster[1], [sys.executable]) == "late"

@@ -20,6 +20,7 @@ import pytest
 from aisexec.exit_codes import ExitCode
 from aisexec.services.ledger.storage import LEDGER_FILE
 from libais import ckpt, cmap, cpg, errors, kv, lck, msg
+from libais.errors import VersionError
 from tests.conftest import NewCluster, variant
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
@@ -27,7 +28,14 @@ from tests.harness.fence import Fence
 from tests.harness.inside import inside
 from tests.harness.node import RESTART_TOKEN, TIMEOUT, AisexecNode, Node, python_of
 from tests.harness.power import lose_power
-from tests.harness.released import BUILD_TIMEOUT, FIRST, PREVIOUS, REFUSED, extract_old_guard, released
+from tests.harness.released import (
+    BUILD_TIMEOUT,
+    OLDEST_LIBRARY,
+    PREVIOUS,
+    REFUSED,
+    extract_old_guard,
+    released,
+)
 from tests.harness.shared.cluster.upgrade import upgrade_node
 from tests.harness.wait import wait_until
 
@@ -39,6 +47,7 @@ MESSAGES = 10
 
 OLD_PROGRAM = """
 from libais import ckpt, cpg, lck, msg
+from libais.errors import VersionError
 with ckpt.Handle(retry_for=20) as handle:
     assert handle.mapping("state")["kept"] == b"from the beginning"
 with cpg.Handle(retry_for=20) as handle:
@@ -383,9 +392,8 @@ def mixed_cluster(new_cluster: NewCluster, old: Path, old_nodes: Sequence[int]) 
 
 
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-@pytest.mark.parametrize("commit", [REFUSED, variant(FIRST)])
-def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster, commit: str) -> None:
-    old = released(commit)
+def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster) -> None:
+    old = released(REFUSED)
     cluster = mixed_cluster(new_cluster, old, [3])
     with inside(cluster[1]), ckpt.Handle(retry_for=TIMEOUT) as handle:
         handle.mapping("state")["kept"] = b"from the beginning"
@@ -398,15 +406,33 @@ def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster, commi
 
 
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-@pytest.mark.parametrize("commit", [REFUSED, variant(FIRST)])
-def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewCluster, commit: str) -> None:
-    cluster = mixed_cluster(new_cluster, released(commit), [1, 2])
+def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewCluster) -> None:
+    cluster = mixed_cluster(new_cluster, released(REFUSED), [1, 2])
     cluster[3].launch()
     assert cluster[3].wait() == ExitCode.INIT_SERVICES
     assert "upgrade through 1.13.0, or with all nodes stopped" in cluster[3].log.text()
     cluster.wait_formed((1, 2))
     with inside(cluster[1]), lck.Handle(retry_for=TIMEOUT) as locks, locks.exclusive("l", TIMEOUT) as lock:
         assert lock.number > 0
+
+
+@pytest.mark.tier("all")
+@pytest.mark.timeout(BUILD_TIMEOUT + 120)
+@pytest.mark.parametrize("old", ["library", "daemon"])
+def test_oldest_release_whose_library_and_daemon_work_with_todays(new_cluster: NewCluster, old: str) -> None:
+    checkout = released(OLDEST_LIBRARY) if old == "daemon" else None
+    cluster = new_cluster("a", Settings(quorum={"provider": "corosync_votequorum"}, checkout=checkout))
+    cluster.start()
+    with inside(cluster[1]), ckpt.Handle(retry_for=TIMEOUT) as handle:
+        handle.mapping("state", durable=True)["kept"] = b"from the beginning"
+    if old == "library":
+        check_old_program(cluster[1], released(OLDEST_LIBRARY))
+        return
+    with inside(cluster[1]), msg.Handle(retry_for=TIMEOUT) as handle, handle.work_queue("jobs") as jobs:
+        with pytest.raises(VersionError, match=r"older than aisexec 1\.13\.0"):
+            jobs.counts()
+        jobs.put(b"job", delay=0.01)
+        jobs.get(TIMEOUT).ack()
 
 
 def outdated_cluster(new_cluster: NewCluster, notes: Path) -> Cluster:

@@ -113,16 +113,13 @@ def test_installed_files_contain_the_installation_paths(place: Place) -> None:
 
 
 def test_log_rotation_follows_the_prefix(place: Place) -> None:
-    """An unmodified file is updated. Its old copy is removed, because logrotate refuses two for one log."""
+    """An unmodified file is updated."""
     rotation = place.directory / "etc/logrotate.d/corosync"
     text = rotation.read_text()
-    earlier = rotation.with_name("aisexec")
-    rotation.rename(earlier)
     one_log = text.replace(f" {place.directory}/var/log/cluster/corosync.log", "")
-    earlier.write_text(one_log.replace(str(place.prefix), "/another"))
+    rotation.write_text(one_log.replace(str(place.prefix), "/another"))
     place.install()
     assert rotation.read_text() == text
-    assert not earlier.exists()
 
 
 PROGRAM = """\

@@ -13,7 +13,6 @@ from tests.drop_in.year.forecast import single_fault
 from tests.drop_in.year.patroni_recipe import CONFIG, PatroniRecipe, create_table, members
 from tests.drop_in.year.recipe import CLIENT_ACCESS, VERSION, ask
 from tests.drop_in.year.servers import PAIR, TIMEOUT
-from tests.harness.pages import ROOT, blocks
 from tests.harness.released import PREVIOUS
 
 pytestmark = pytest.mark.timeout(1800)
@@ -23,26 +22,6 @@ ADDRESSES = ("192.0.2.1", "192.0.2.2")
 
 DOWNTIME_MAX = 30.0
 READ_LEVEL = "corosync-cmapctl -g runtime.aisexec.protocol_level"
-
-
-class PreviousRecipe(PatroniRecipe):
-    """The previous release with the page of release 1.6.0, in which systemd starts Debian's Patroni."""
-
-    def __init__(self, directory):
-        super().__init__(directory, "cf7710c8")
-        self.commit = PREVIOUS
-
-    def prepare(self, machine):
-        units = "/etc/systemd/system/patroni.service.d"
-        machine.run(f"systemctl disable --now postgresql; install -d -o postgres /srv/pg; mkdir {units}")
-        machine.path(f"{units}/order.conf").write_text(self.block("[Unit]"))
-        self.write_config(machine)
-
-    def start_database(self, *machines):
-        self.start_gateways(*machines)
-        for machine in machines:
-            machine.run("systemctl enable --now patroni")
-        create_table(*machines)
 
 
 class AdoptingRecipe(PatroniRecipe):
@@ -81,43 +60,6 @@ def reboot(cluster, primary):
     cluster.servers.switch_on(primary)
     assert wait_for_standby(cluster) == other(primary)
     assert "ordering cycle" not in cluster.servers[primary].run("journalctl --no-pager")
-
-
-def test_previous_setup_survives_the_upgrade_and_is_migrated(tmp_path):
-    with running_cluster(tmp_path, PreviousRecipe(tmp_path), ADDRESSES) as cluster:
-        machines = [cluster.servers[name] for name in PAIR]
-        cluster.recipe.start_database(*machines)
-        primary = wait_for_standby(cluster)
-
-        begun, postmasters = time.time(), list(map(cluster.postmaster, PAIR))
-        for name in (other(primary), primary):
-            cluster.servers.install(name)
-            cluster.wait(lambda name=name: cluster.status(name).get("state") == "healthy", f"{name} joins")
-            assert wait_for_standby(cluster) == primary
-        check_downtime(cluster, begun, "upgrade", limit=5.0)
-        assert list(map(cluster.postmaster, PAIR)) == postmasters
-        reboot(cluster, primary)
-        primary = other(primary)
-
-        begun, recipe = time.time(), PatroniRecipe(tmp_path)
-        upgrading = blocks([ROOT / "docs/reference/older-releases.md"])
-        (remove_ordering,) = (block.text for block in upgrading if "order.conf" in block.text)
-        for machine in machines:
-            machine.run(recipe.block("apt-get install"), TIMEOUT)
-            recipe.install_newer_patroni(machine)
-            machine.run(remove_ordering)
-        cluster.servers[primary].path("/root/amf.conf").write_text(recipe.block("service db {"))
-        cluster.aisctl(primary, "config diff amf.conf")
-        for name in (other(primary), primary):
-            cluster.run(name, "systemctl stop patroni")
-        cluster.aisctl(primary, "config apply --yes amf.conf")
-        cluster.wait_until_healthy()
-        check_downtime(cluster, begun, "migration")
-        assert cluster.primary == primary
-        assert all("/opt/patroni/bin/patroni" in machine.run("ps -ef") for machine in machines)
-
-        reboot(cluster, primary)
-        cluster.wait_until_healthy()
 
 
 def test_supervised_setup_of_the_previous_release_survives_the_upgrade(tmp_path):

@@ -79,16 +79,5 @@ def test_program_with_its_own_ipc_module_works(environment: Path, tmp_path: Path
     assert "Local node ID 1" in output
 
 
-def test_legacy_ipc_package_yields_to_another_of_that_name(environment: Path, tmp_path: Path) -> None:
-    python = environment / "python"
-    earlier = "from ipc.waiting import GeventWaiter, ThreadWaiter; print(GeventWaiter.__module__)"
-    assert run(python, "-c", earlier, cwd=tmp_path) == "aisexec_ipc.waiting\n"
-    # This package comes after ours on the path, as one of another distribution might.
-    (tmp_path / "late" / "ipc").mkdir(parents=True)
-    (tmp_path / "late" / "ipc" / "__init__.py").write_text(OWN_MODULE)
-    late = f"import sys; sys.path.append({str(tmp_path / 'late')!r}); import ipc; print(ipc.ANSWER)"
-    assert run(python, "-c", late, cwd=tmp_path) == "my own ipc\n"
-
-
 def test_compiled_modules_run_whole_clusters(environment: Path) -> None:
     assert run(environment / "aisexec-sim", "--seed", "1")

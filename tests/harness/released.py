@@ -17,14 +17,11 @@ import pytest
 
 from tests.harness.node import ROOT
 
-FIRST = "d3b7395"
-"""Release 0.1.0."""
-
 OLD_GUARD = "394ec47f"
 """Release 1.4.0, whose guard is refused. That guard needs no build."""
 
-WITHOUT_DEADLINES = "a0f34fee"
-"""Release 1.11.0, the last one whose library and daemon know no deadline of a write to the store."""
+OLDEST_LIBRARY = "a0f34fee"
+"""Release 1.11.0, the oldest one whose library is said to work, and whose daemon the library accepts."""
 
 REFUSED = "addf53d2"
 """Release 1.12.0, the newest one that cannot share a ring with this one."""

@@ -198,9 +198,8 @@ def test_option_needs_after():
         described(DB + FAR.replace("after = db", ""), 2)
 
 
-def test_option_is_accepted_beside_the_previous_release_and_restarts_nothing():
+def test_adding_the_option_restarts_nothing():
     cluster = Failover(DB + FAR.replace("restart_with = db", ""))
-    cluster.node("gamma").is_previous_release = True
     assert cluster.start().runs("far", "beta")
     since = len(cluster.history.records)
     cluster.reload(DB + FAR)

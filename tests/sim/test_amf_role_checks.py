@@ -296,18 +296,6 @@ def test_failback_waits_for_the_takeover_check():
     assert cluster.runs("web", "alpha", within=2)
 
 
-@pytest.mark.parametrize("is_absent", [False, True])
-def test_options_are_accepted_while_a_node_may_run_the_previous_release(is_absent):
-    cluster = Failover("service web {\n run = /bin/web\n}\n")
-    cluster.node("gamma").is_previous_release = True
-    assert cluster.start().runs("web", "alpha")
-    if is_absent:
-        cluster.node("gamma").power_off()
-        cluster.pass_time(3)
-    cluster.reload(WEB % "")
-    assert cluster.wait(lambda: cluster.engine().table.cluster.groups[0].role_checks, 2)
-
-
 def test_definitions_with_the_options_can_be_sent():
     cluster, fingerprint, data = document_of(described(ELECTED, 2))
     assert unpack_document(data, fingerprint)[0] == cluster

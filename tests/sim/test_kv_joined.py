@@ -1,4 +1,4 @@
-"""Joined puts and gets behave like single ones, also under faults and beside the previous release."""
+"""Joined puts and gets behave like single ones, also under faults."""
 
 from unittest.mock import patch
 
@@ -44,20 +44,14 @@ def answers_of(cluster, caller, count):
     return [caller.answers.popleft() for _ in range(count)]
 
 
-def start_as_previous_release(cluster, nodeid):
+def restart(cluster, nodeid):
     node = cluster.nodes[nodeid]
     node.leave()
     assert cluster.wait(lambda: not node.up, 30)
-    node.is_previous_release = True
     node.start()
 
 
-@pytest.mark.parametrize("has_older_member", [False, True])
-def test_each_call_has_its_own_revision_event_and_error(cluster, put_each, has_older_member):
-    if has_older_member:
-        start_as_previous_release(cluster, 3)
-        assert cluster.wait(lambda: cluster.nodes[3].is_synchronised((1, 2, 3)), 30)
-        cluster.write(1, b"first", b"2")
+def test_each_call_has_its_own_revision_event_and_error(cluster, put_each):
     caller, watcher = cluster.clients[1], cluster.clients[2]
     before = caller.ask(kv.Range(b"a")).revision
     assert watcher.ask(kv.Watch(b"a", b"c")) == kv.Done()
@@ -88,14 +82,14 @@ def test_joined_puts_have_the_rights_of_their_client(cluster, put_each, monkeypa
     assert put_each.call_count == 3
 
 
-def test_puts_that_were_joined_before_an_older_member_came_go_once(cluster, put_each):
+def test_puts_that_were_joined_before_a_member_restarted_go_once(cluster, put_each):
     caller = cluster.clients[1]
     with patch.object(engine.KeyValue, "_may_send", False):
         send_together(caller, [kv.Put(b"a", b"%d" % number) for number in range(3)])
         cluster.pass_time(0.1)
         (call,) = store_of(cluster, 1)._clients.calls.unsent.values()
         assert call.joined
-        start_as_previous_release(cluster, 3)
+        restart(cluster, 3)
         assert cluster.wait(lambda: all(store_of(cluster, one).is_complete for one in (1, 3)), 5)
     store_of(cluster, 1)._send_calls()
     cluster.nodes[1].carry_out()

@@ -61,13 +61,12 @@ def common_contents(cluster):
     return first
 
 
-def restart(cluster, *nodeids, is_previous=False):
+def restart(cluster, *nodeids):
     nodes = [cluster.nodes[nodeid] for nodeid in nodeids]
     for node in nodes:
         node.leave()
     assert cluster.wait(lambda: not any(node.up for node in nodes), 30)
     for node in nodes:
-        node.is_previous_release = is_previous
         node.start()
 
 
@@ -85,27 +84,13 @@ def test_application_fills_its_share_and_the_reserve_outlasts_a_restart(cluster,
     assert [entry.value for entry in common_contents(cluster)[0]] == [b"2"]
 
 
-@pytest.mark.parametrize("unit", GROWTH)
-def test_reserve_can_be_used_beside_the_previous_release(cluster, unit):
-    root = cluster.clients[1]
-    fill(connect(cluster, 1, is_application=True), unit)
-    assert succeeds(root, GROWTH[unit]())
-    before = common_contents(cluster)
-    restart(cluster, 3, is_previous=True)
-    assert common_contents(cluster) == before
-    assert fill(root, unit) > 0
-    assert common_contents(cluster) != before
-
-
-@pytest.mark.parametrize("is_previous", [False, True])
-def test_replicas_agree_on_calls_during_a_join_and_a_copy(cluster, is_previous):
+def test_replicas_agree_on_calls_during_a_join_and_a_copy(cluster):
     root, application, late = cluster.clients[1], connect(cluster, 2, is_application=True), cluster.nodes[3]
     late.leave()
     assert cluster.wait(lambda: not late.up, 30)
     for _ in range(60):  # with this history, the copy has several parts
         cluster.write(1, b"first", bytes(4000))
     fill(application, "keys")
-    late.is_previous_release = is_previous
     with patch.object(CatchUp, "keep", autospec=True, side_effect=CatchUp.keep) as keep:
         for step in range(2000):
             if step == 5:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from itertools import count, product
 from types import SimpleNamespace
@@ -14,7 +13,6 @@ from aisexec.services.failover.amf.admin import standby_plan
 from aisexec.services.failover.amf.runner import start_checks
 from aisexec.services.failover.amf.runner.local_units import START_CHECKS
 from aisexec_ipc.layouts.amf import Operation
-from aisexec_ipc.status.rolling import RestartPlan, pack_plan
 from aisexec_tools.aisctl import output
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.software import Software
@@ -510,9 +508,3 @@ def test_hanging_start_check_does_not_delay_a_rolling_restart(monkeypatch):
     cluster = Operated(text, inspector=("inspector",))
     assert cluster.wait(lambda: cluster.engine().table.findings, 10)
     assert duration(cluster) == pytest.approx(usual, abs=0.5)
-
-
-def test_plan_of_the_previous_release_has_no_followers():
-    document = json.loads(pack_plan(RestartPlan()))
-    del document["followers"]
-    assert RestartPlan.unpack(json.dumps(document).encode()) == RestartPlan()

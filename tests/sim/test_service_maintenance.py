@@ -185,11 +185,9 @@ def test_command_that_is_invalid_when_it_is_delivered_is_not_acknowledged(monkey
     assert "it is not running" in cluster.order(Operation.MAINTENANCE_ON, "app")
 
 
-@pytest.mark.parametrize("has_previous_release", [False, True])
-def test_failed_node_check_does_not_move_the_service_that_it_runs_with(has_previous_release):
+def test_failed_node_check_does_not_move_the_service_that_it_runs_with():
     check = "node_check disk {\n space = /srv 10%\n every = 1s\n}\n"
     cluster = Failover(check + CONF.replace("with = base", "with = base\n node_checks = disk"))
-    cluster.node("gamma").is_previous_release = has_previous_release
     cluster.start().pass_time(8)
     assert cluster.order(Operation.MAINTENANCE_ON, "web") == "OK"
     stop_by_hand(cluster)

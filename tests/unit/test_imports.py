@@ -8,7 +8,6 @@ import sys
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from graphlib import TopologicalSorter
-from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -42,7 +41,6 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec_guard": set(),
     "aisexec_ipc": set(),
     "aisexec_ipc.status": {"aisexec_ipc.state_keys"},
-    "aisexec_ipc.jobs": {"libais.lck._cron"},  # This is an alias, which the product does not import.
     "libais": {"aisexec_ipc"},
     "aisexec_tools": {
         "libais",
@@ -474,26 +472,8 @@ def test_client_library_needs_only_the_standard_library() -> None:
     assert not found, found
 
 
-ALIASES = {
-    "aisexec_ipc.health": "aisexec_ipc.status.health",
-    "aisexec_ipc.jobs": "libais.lck._cron",
-    "aisexec_ipc.steps": "aisexec_ipc.status.advice",
-}
-"""The released import paths of modules that have moved."""
-
-
-@pytest.mark.parametrize(("released", "current"), ALIASES.items())
-def test_released_import_paths_keep_working(released: str, current: str) -> None:
-    public = {name: value for name, value in vars(import_module(current)).items() if name[0] != "_"}
-    assert public
-    assert {name: getattr(import_module(released), name) for name in public} == public
-
-
-def test_state_keys_keeps_its_released_functions() -> None:
-    keys, wording = import_module("aisexec_ipc.state_keys"), import_module("aisexec_ipc.status.durable")
-    for name in ("describe_wait", "format_given_up", "format_nodes"):
-        assert getattr(keys, name) is getattr(wording, name)
-    assert not hasattr(keys, "misspelt")
+ALIASES = ("aisexec_ipc.health", "aisexec_ipc.steps")
+"""The modules that exist only for the pickles that name them."""
 
 
 def test_every_offender_is_reported() -> None:

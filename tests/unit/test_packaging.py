@@ -51,9 +51,8 @@ def test_tools_find_each_other_when_installed() -> None:
 def test_sources_are_installed_as_they_stand(tmp_path: Path) -> None:
     command = [sys.executable, "setup.py", "-q", "build_py", "--build-lib", tmp_path]
     subprocess.run(command, cwd=ROOT, capture_output=True, timeout=110, check=True)
-    folders = {"aisexec_guard": "guard", "aisexec_ipc": "ipc", "aisexec_tools": "tools", "ipc": "ipc/earlier"}
+    folders = {"aisexec_guard": "guard", "aisexec_ipc": "ipc", "aisexec_tools": "tools"}
     assert {path.name for path in tmp_path.iterdir()} == {"aisexec", "libais", *folders}
-    assert [path.name for path in (tmp_path / "ipc").iterdir()] == ["waiting.py"]
     assert (tmp_path / "aisexec_tools/testing/py.typed").exists()
     for path in tmp_path.rglob("*.py"):
         top, *rest = path.relative_to(tmp_path).parts
@@ -181,7 +180,7 @@ runpy.run_path("setup.py", run_name="__main__")
 def test_demo_build_stays_apart_and_is_repeated_only_after_a_change(tmp_path: Path) -> None:
     pytest.importorskip("Cython")
     shutil.copy(ROOT / "setup.py", tmp_path)
-    for name in ("__init__.py", "_used.pyx", "sim/__init__.py", "sim/_unused.pyx", "../ipc/earlier/old.py"):
+    for name in ("__init__.py", "_used.pyx", "sim/__init__.py", "sim/_unused.pyx"):
         path = tmp_path / "aisexec" / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text("# cython: language_level=3\n")
@@ -283,11 +282,3 @@ def test_programs_in_the_manual_compile(text: str, tmp_path: Path) -> None:
     flags = ["-Wall", "-Wextra", "-Werror", "-Wno-unused-parameter", *linking.cflags()]
     command = ["cc", *flags, "-o", "program", "program.c", *linking.libs()]
     subprocess.run(command, cwd=tmp_path, check=True)
-
-
-def test_folder_names_are_importable_in_a_checkout() -> None:
-    script = (
-        "from guard.protocol import Start; from ipc.waiting import GeventWaiter;"
-        "from aisexec_guard import protocol; assert Start is protocol.Start"
-    )
-    subprocess.run([sys.executable, "-c", script], cwd=ROOT, check=True)

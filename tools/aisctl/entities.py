@@ -31,7 +31,7 @@ from aisexec_tools.common.amf.deadline import Deadline, DefaultTimeout
 from aisexec_tools.common.health import NodeHealth, read_health
 from libais import amf_admin
 from libais.amf_admin import Admin, Entity, HaState, Operation, RefusedError, Row
-from libais.errors import AccessError, CsError, CsException, InvalidParamError, NotExistError, TryAgainError
+from libais.errors import AccessError, CsError, CsException, NotExistError, TryAgainError
 
 COMPLETION_TIMEOUT: Final = 1.0
 """Seconds that a press of the tab key waits for the daemon."""
@@ -285,8 +285,6 @@ class Request:
             )
         except TryAgainError:
             return True
-        except InvalidParamError:  # the daemon is too old to report its health
-            return False
 
     def finish(self, text: str, **details: object) -> int:
         """Print the result. `text` describes the state that the command has led to."""

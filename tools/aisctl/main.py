@@ -217,6 +217,8 @@ def _as_command_error(error: Exception) -> CommandError | None:
             return CommandError(text, output.TEMPORARY)
         case errors.AccessError():
             return CommandError(f"{error}\nRun the command as root.", output.FORBIDDEN)
+        case errors.VersionError():
+            return CommandError(error.advice, output.UNAVAILABLE)
         case errors.LibraryError():
             text = f"{error}\nCheck the daemon with `systemctl status corosync`."
             return CommandError(text + advice(VERSION), output.UNAVAILABLE)

@@ -10,14 +10,13 @@ from aisexec_tools.common.amf.admin_commands import CONNECT_TIMEOUT, POLLED_ROWS
 from aisexec_tools.common.amf.deadline import SlowStops
 from aisexec_tools.common.health import (
     ClusterHealth,
-    DaemonTooOld,
     Health,
     HealthUnavailable,
     NoticeKind,
     abbreviate,
     read_health,
 )
-from libais.errors import AccessError, LibraryError, TimedOutError, TryAgainError
+from libais.errors import AccessError, LibraryError, TimedOutError, TryAgainError, VersionError
 
 POLL_INTERVAL: Final = 0.25
 """The least number of seconds between two readings."""
@@ -56,7 +55,7 @@ def wait_until_settled(timeout: float) -> tuple[ClusterHealth, list[str]]:
         except TimedOutError:
             raise HealthUnavailable("the daemon does not answer. See `systemctl status corosync`") from None
         except (HealthUnavailable, LibraryError, TryAgainError) as error:
-            if is_last or isinstance(error, DaemonTooOld) or isinstance(error.__context__, AccessError):
+            if is_last or isinstance(error.__context__, AccessError | VersionError):
                 raise
             was_settled = False
         else:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from aisexec.version import VERSION
 from aisexec_ipc.deadline import Deadline, Expired
 from aisexec_ipc.status.health import ClusterHealth as ClusterHealth
 from aisexec_ipc.status.health import DurableHealth as DurableHealth
@@ -18,11 +17,11 @@ from libais import amf_admin
 from libais.errors import (
     AccessError,
     CsException,
-    InvalidParamError,
     LibraryError,
     NoMemoryError,
     NoSpaceError,
     TryAgainError,
+    VersionError,
 )
 
 BUSY_TIMEOUT = 2.0
@@ -41,10 +40,6 @@ class HealthUnavailable(Exception):
     """The daemon has not reported the cluster's health. The message says why, and what to do."""
 
 
-class DaemonTooOld(HealthUnavailable):
-    """The running daemon is of a release without the health model."""
-
-
 def read_health(amf: amf_admin.Handle | None = None, *, services: bool = True) -> ClusterHealth:
     """Return the cluster's health as this node sees it. Raise HealthUnavailable.
 
@@ -56,11 +51,8 @@ def read_health(amf: amf_admin.Handle | None = None, *, services: bool = True) -
         with amf_admin.Handle() as own:
             own.retry_for = BUSY_TIMEOUT  # set only now, because a daemon that is down is not worth a wait
             return own.health(services=services)
-    except InvalidParamError:
-        raise DaemonTooOld(
-            f"the running daemon is older than this command ({VERSION}) and cannot report its health. Run"
-            " `systemctl restart corosync` to start the new version"
-        ) from None
+    except VersionError as error:
+        raise HealthUnavailable(error.advice) from None
     except AccessError:
         raise HealthUnavailable(
             "this user may not read the cluster's status. Run the command as root, or add the user to"

@@ -53,7 +53,7 @@ class JobRecord:
         try:
             self._use("write", self._write)
         except RecordError:
-            self.forget()  # a part of the record may have been written
+            self.forget()  # a write that has failed may still have taken effect
             raise
 
     def forget(self) -> None:
@@ -62,19 +62,17 @@ class JobRecord:
             self._use("delete", self._delete, ATTEMPT_TIME)
 
     def _write(self, checkpoint: ckpt.Checkpoint) -> None:
-        content, until = self._job.note(self._node), self._job.at + KEPT
-        for section in self._job.to_write:
-            try:
-                checkpoint.section_create(section, content, until)
-            except ExistError:
-                checkpoint.section_overwrite(section, content)
-                checkpoint.section_expiration_time_set(section, until)
+        section, content, until = self._job.section, self._job.note(self._node), self._job.at + KEPT
+        try:
+            checkpoint.section_create(section, content, until)
+        except ExistError:
+            checkpoint.section_overwrite(section, content)
+            checkpoint.section_expiration_time_set(section, until)
 
     def _delete(self, checkpoint: ckpt.Checkpoint) -> None:
-        own = self._job.note(self._node)
-        for section in self._job.to_write:
-            if any(record == own for _, record in ckpt.Mapping(checkpoint).snapshot([section])):
-                checkpoint.section_delete(section)
+        section, own = self._job.section, self._job.note(self._node)
+        if any(record == own for _, record in ckpt.Mapping(checkpoint).snapshot([section])):
+            checkpoint.section_delete(section)
 
     def _use(self, verb: str, action: Callable[[ckpt.Checkpoint], T], seconds: float | None = None) -> T:
         """Run an action on the checkpoint, and repeat it for `seconds` while its error may pass."""

@@ -5,11 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from libais import cmap
-from libais.errors import CsException, NotExistError
+from libais.errors import CsException
 
 KEY: Final = "runtime.aisexec.version"
-FIRST: Final = "0.1.0"
-"""The only release that does not publish KEY."""
 
 
 def advice(installed: str) -> str:
@@ -17,9 +15,7 @@ def advice(installed: str) -> str:
     try:
         with cmap.Handle() as map:
             running = str(map.get(KEY))
-    except NotExistError:
-        running = FIRST
-    except CsException:
+    except CsException:  # corosync lacks the key
         return ""
     if _numbers(running) >= _numbers(installed):
         return ""

@@ -19,6 +19,7 @@ from aisexec_ipc.layouts.headers import (
     CONNECT_REQUEST,
     CONNECT_RESPONSE,
     CONNECTION_TYPE_SHM,
+    KEEPS_BACKLOGS,
     ConnectResponse,
 )
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
@@ -34,6 +35,7 @@ class ScriptedExecutive:
 
     def __init__(self, message_size: int = MESSAGE_SIZE_MIN) -> None:
         self.message_size = message_size
+        self.mark = KEEPS_BACKLOGS
         self.service = f"aisexec-test-{os.getpid()}-{next(_names)}"
         self.listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self.listener.bind(b"\0" + self.service.encode().ljust(107, b"\0"))
@@ -51,8 +53,9 @@ class ScriptedExecutive:
         bases = [f"{self.directory}/qb-{name}-{self.service}" for name in ("request", "response", "event")]
         if error == 0:
             self.rings = [create_ring(base, self.message_size) for base in bases]
+        names = map(os.fsencode, bases)
         response = ConnectResponse(
-            -1, CONNECT_RESPONSE.size, error, kind, self.message_size, 0, *map(os.fsencode, bases)
+            -1, CONNECT_RESPONSE.size, error, kind, self.message_size, self.mark << 32, *names
         )
         self.sock.sendall(CONNECT_RESPONSE.pack(response))
 

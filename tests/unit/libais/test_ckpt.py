@@ -166,12 +166,6 @@ def test_durable_checkpoint_is_kept_unless_a_retention_is_given(executive, handl
     assert ckpt.Attributes() == ckpt.Attributes(retention_duration=0.0)
 
 
-def test_older_daemon_cannot_be_followed(executive, checkpoint):
-    executive.respond(CsError.INVALID_PARAM)
-    with pytest.raises(errors.NotSupportedError, match="too old"):
-        checkpoint.changes()
-
-
 def test_follower_sees_the_whole_exit_of_the_daemon(executive, handle, checkpoint, monkeypatch):
     """The waiting connection may end first. `libais.connect` reconnects only if the other has ended too."""
 
@@ -195,16 +189,7 @@ def test_follower_sees_the_whole_exit_of_the_daemon(executive, handle, checkpoin
     assert is_broken
 
 
-def test_older_daemon_gets_one_request_for_each_key(executive, checkpoint):
-    for error in (CsError.INVALID_PARAM, CsError.OK, CsError.INVALID_PARAM, CsError.NOT_EXIST):
-        executive.respond(error)
-    ckpt.Mapping(checkpoint).update(a=b"1")
-    assert ckpt.Mapping(checkpoint).snapshot(["b"]) == []
-    sent = [CkptRequest(request_id(executive)).name for _ in range(4)]
-    assert sent == ["STORE_SECTIONS", "OVERWRITE", "READ_SECTIONS", "READ"]
-
-
-def test_older_daemon_deletes_key_by_key(executive, checkpoint, monkeypatch):
+def test_previous_release_deletes_key_by_key(executive, checkpoint, monkeypatch):
     monkeypatch.setattr(ckpt.Mapping, "__iter__", lambda _: iter(["a", "b"]))
     for error in (CsError.INVALID_PARAM, CsError.NOT_EXIST, CsError.OK):
         executive.respond(error)
@@ -260,8 +245,8 @@ def test_interrupted_upload_begins_again(executive, checkpoint):
     assert REQUEST_HEADER.unpack(commit).id == CkptRequest.UPLOAD_COMMIT
 
 
-@pytest.mark.parametrize("refusal", [CsError.INVALID_PARAM, CsError.NOT_SUPPORTED], ids=["daemon", "member"])
-def test_long_data_follows_in_writes_if_a_node_is_too_old(
+@pytest.mark.parametrize("refusal", [CsError.INVALID_PARAM, CsError.NOT_SUPPORTED], ids=["section", "atomic"])
+def test_long_data_follows_in_writes_if_the_upload_is_refused(
     executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint, refusal: CsError
 ) -> None:
     created = layout.CkptSectionCreateResponse(CkptRequest.SECTION_CREATE, 0, CsError.OK, 3)

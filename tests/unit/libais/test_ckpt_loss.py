@@ -158,7 +158,8 @@ def test_loss_during_an_iteration_does_not_end_it_quietly(daemon, handle):
 
 
 def test_snapshot_does_not_skip_a_key_that_is_lost_before_its_own_read(daemon, handle):
-    daemon.answers = iter([CsError.INVALID_PARAM, CsError.BAD_HANDLE])
+    too_long = layout.pack_contents(CkptRequest.READ_SECTIONS, 1, [b"key"], [b""], True)
+    daemon.answers = iter([too_long, CsError.BAD_HANDLE])
     with pytest.raises(libais.CheckpointLostError):
         handle.mapping("state").snapshot(["key"])
 

@@ -21,6 +21,7 @@ from aisexec_ipc.layouts.calls import pack_request, pack_response
 from aisexec_ipc.layouts.headers import (
     CONNECT_RESPONSE,
     CONNECTION_TYPE_SHM,
+    KEEPS_BACKLOGS,
     RESPONSE_HEADER,
     ConnectResponse,
     ResponseHeader,
@@ -121,7 +122,7 @@ def test_missing_ring_files_hint_at_dev_shm(executive: ScriptedExecutive) -> Non
     def answer_elsewhere() -> None:
         bases = (os.fsencode(f"{executive.directory}/{name}") for name in "abc")
         answer = ConnectResponse(
-            -1, CONNECT_RESPONSE.size, 0, CONNECTION_TYPE_SHM, MESSAGE_SIZE_MIN, 0, *bases
+            -1, CONNECT_RESPONSE.size, 0, CONNECTION_TYPE_SHM, MESSAGE_SIZE_MIN, KEEPS_BACKLOGS << 32, *bases
         )
         executive.sock.sendall(CONNECT_RESPONSE.pack(answer))
 

@@ -103,16 +103,6 @@ def test_ticket_of_an_interrupted_get_many_is_cancelled(
     assert layout.MSG_WAIT_REQUEST.unpack(give_up)[::2] == (MsgRequest.GIVE_UP, 7)
 
 
-def test_get_many_falls_back_to_get_on_an_older_daemon(
-    executive: ScriptedExecutive, handle: msg.Handle
-) -> None:
-    executive.respond(CsError.OK)
-    queue = handle.open("orders")
-    executive.respond(CsError.INVALID_PARAM)
-    answer(executive, b"1")
-    assert [message.data for message in queue.get_many()] == [b"1"]
-
-
 def test_an_interrupted_open_is_closed_later(executive: ScriptedExecutive, handle: msg.Handle) -> None:
     with pytest.raises(gevent.Timeout), gevent.Timeout(0.02):
         handle.open("orders")

@@ -7,6 +7,8 @@ import typing
 
 import pytest
 
+from aisexec_ipc.status.advice import Advice
+from aisexec_ipc.status.health import ClusterHealth
 from libais import ckpt, clm, cmap, cpg, evt, kv, msg
 
 MODULES_IN_1_4_0 = {
@@ -28,6 +30,11 @@ def test_class_is_pickled_by_a_public_name_and_found_by_its_old_one(kind: type) 
     assert pickle.loads(pickle.dumps(kind)) is kind
     assert pickle.loads(f"clibais.{MODULES_IN_1_4_0[kind]}\n{kind.__name__}\n.".encode()) is kind
     typing.get_type_hints(kind)  # this looks the names up in __module__
+
+
+@pytest.mark.parametrize(("module", "kind"), [("health", ClusterHealth), ("steps", Advice)])
+def test_health_is_found_by_its_name_in_release_1_6_0(module: str, kind: type) -> None:
+    assert pickle.loads(f"caisexec_ipc.{module}\n{kind.__name__}\n.".encode()) is kind
 
 
 class ReducedHandle(cpg.Handle):

@@ -29,9 +29,9 @@ from aisexec_tools.aisctl.changing import Proposal, submit
 from aisexec_tools.aisctl.entities import Request
 from aisexec_tools.aisctl.main import main
 from aisexec_tools.aisctl.output import CommandError
-from aisexec_tools.common.health import DaemonTooOld, HealthUnavailable, with_stall
+from aisexec_tools.common.health import HealthUnavailable, with_stall
 from libais.amf_admin import Operation
-from libais.errors import TimedOutError
+from libais.errors import TimedOutError, VersionError
 
 STATE = SimpleNamespace(files={"amf.conf": "old\n"}, base="")
 SETTLED = ClusterHealth("shop", "alpha", True, (NodeHealth("alpha", 1, NodeState.STANDBY),))
@@ -116,7 +116,9 @@ def test_status_waits_and_names_what_is_outstanding(monkeypatch, capsys, phrase,
 def test_status_does_not_wait_in_vain(monkeypatch):
     failed = replace(SETTLED, services=(ServiceHealth("db", Health.FAILED),))
     assert wait(monkeypatch, [failed] * 2) == 2
-    assert wait(monkeypatch, [DaemonTooOld("old")]) == 69
+    too_old = HealthUnavailable("old")
+    too_old.__context__ = VersionError("health")
+    assert wait(monkeypatch, [too_old]) == 69
     assert wait(monkeypatch, [TimedOutError("hung")]) == 69
     assert wait(monkeypatch, [HealthUnavailable("down")], "--timeout", "0") == 69
     assert wait(monkeypatch, [], "--watch") == main(["status", "--timeout", "1"]) == 64

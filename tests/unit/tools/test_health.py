@@ -17,7 +17,7 @@ from aisexec_ipc.status.health import (
 )
 from aisexec_tools.aisctl.main import main
 from aisexec_tools.common.health import HealthUnavailable, read_health
-from libais.errors import AccessError, InvalidParamError, LibraryError, from_os_error
+from libais.errors import AccessError, LibraryError, VersionError, from_os_error
 
 pytestmark = pytest.mark.tier("test")
 
@@ -33,7 +33,7 @@ def failing(error):
     ("error", "text"),
     [
         (LibraryError("connection refused"), r"daemon is not running on this node, or does not answer\. "),
-        (InvalidParamError("health"), "older than this command"),
+        (VersionError("health", advice="too old"), "^too old$"),
         (AccessError("health"), "may not read"),
     ],
 )

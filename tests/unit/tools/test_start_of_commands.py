@@ -18,7 +18,7 @@ OURS = {
     "aisexec_ipc._cleanup", "aisexec_ipc.layouts", "aisexec_ipc.split_message",
     "aisexec_ipc.layouts.calls", "aisexec_ipc.layouts.cmap", "aisexec_ipc.layouts.headers",
     "aisexec_ipc.limits", "aisexec_ipc.ring_sizes", "aisexec_ipc.structure", "aisexec_ipc.waiting",
-    "libais._common", "libais._common.handle", "libais._common.iteration", "libais._common.records",
+    "libais._common", "libais._common.handle", "libais._common.iteration",
     "libais._common.misuse", "libais._common.types", "libais.cmap", "libais.cmap._iteration",
     "libais.cmap._keys", "libais.cmap._mapping", "libais.cmap._types", "libais.errors", "libais.limits",
     "libais._common.send_check", "aisexec_ipc._forks", "libais._common.finalizing",

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 
 from aisexec_tools.common.amf.deadline import Deadline, DefaultTimeout
 from libais.amf_admin import Admin, Entity, Handle, HaState, Operation, Operational, Presence, Row
-from libais.errors import InvalidParamError, TryAgainError
+from libais.errors import TryAgainError
 
 CONNECT_TIMEOUT = 5.0
 """Seconds to retry while the daemon is starting or answers TRY_AGAIN."""
@@ -54,7 +54,7 @@ def also_awaited(amf: Handle, gone: str) -> list[str]:
     """
     try:
         nodes = amf.health(services=False).nodes
-    except (InvalidParamError, TryAgainError):  # the daemon is too old, or the membership is changing
+    except TryAgainError:  # the membership is changing
         return []
     others = (node for node in nodes if gone not in (node.name, str(node.nodeid)))
     return [node.name for node in others if not node.is_member and node.may_lose_data]

@@ -10,7 +10,7 @@ from typing import Final
 from aisexec_ipc.status.health import REPEATED_CHECK, ServiceHealth
 from aisexec_tools.common.tables import plain
 from libais.amf_admin import Handle
-from libais.errors import InvalidParamError, TryAgainError
+from libais.errors import TryAgainError
 
 HEALTH_INTERVAL: Final = 2.0
 """Seconds between two looks for stops in progress. Most commands have completed before the first."""
@@ -60,7 +60,7 @@ class Deadline:
     def _services(self) -> Sequence[ServiceHealth]:
         try:
             return self._amf.health().services
-        except (InvalidParamError, TryAgainError):  # the daemon is too old, or the membership is changing
+        except TryAgainError:  # the membership is changing
             return ()
 
     def _is_stopping(self, services: Iterable[ServiceHealth]) -> bool:

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from aisexec_tools.common.health import ClusterHealth, read_health
 from libais import amf_admin, lck, msg
-from libais.errors import AccessError, LibraryError, NotSupportedError, TryAgainError
+from libais.errors import AccessError, LibraryError, NotSupportedError, TryAgainError, VersionError
 
 EXAMINED_MAX: Final = 10_000
 """Maximum number of locks, and of queues, examined in one reading."""
@@ -77,7 +77,7 @@ class Services:
                 self._handles[kind] = self._stack.enter_context(kind(retry_for=0.0))
             except TryAgainError:
                 return None
-            except (AccessError, LibraryError, NotSupportedError):
+            except (AccessError, LibraryError, NotSupportedError, VersionError):
                 self._handles[kind] = None
         handle = self._handles[kind]
         return handle if isinstance(handle, kind) else None

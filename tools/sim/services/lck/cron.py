@@ -69,9 +69,8 @@ def _run(locker: Locker, notes: CkptProgram, minute: int) -> Calls:
     locker.want_try("exclusive")
     if (yield)[:1] != (LckStatus.GRANTED,) or (yield from _is_done(job, notes, nodeid)):
         return False
-    for section in job.to_write:
-        notes.note(section, job.note(nodeid))
-        yield
+    notes.note(job.section, job.note(nodeid))
+    yield
     locker.record_event("job", minute)
     return True
 
