@@ -8,7 +8,7 @@ from aisexec.services.base.exit import Reason
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.durable.engine import Durable
-from aisexec.services.failover.amf.cluster.exit import waits
+from aisexec.services.failover.amf.cluster.exit import handover, waits
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.totem.stack import Totem
 from tests.harness.shared.sim.alerts import sent, started
@@ -110,3 +110,13 @@ def test_exit_waits_half_a_minute_for_a_synchronisation_to_show_who_lacks_data(m
     status = cluster.engine("gamma").status
     assert not cluster.wait(lambda: status.is_leaving, 30 - SLACK)
     assert cluster.wait(lambda: status.is_leaving, 2 * SLACK)
+
+
+def test_exit_waits_half_a_minute_for_a_dependent_that_makes_no_progress(monkeypatch):
+    cluster = started(WEB + "service shop {\n run = /bin/shop\n after = web\n nodes = beta\n stop = 90s\n}\n")
+    monkeypatch.setattr(handover, "awaited_actions", lambda *_: ())
+    cluster.node("beta").guard.inject("stuck", "shop", 1000)
+    alpha = cluster.node("alpha")
+    alpha.stop_scale = 1.0
+    alpha.leave()
+    assert_exits_after(cluster, "alpha", 30.0)
