@@ -11,7 +11,7 @@ from aisexec.config.types.cluster import Component
 from aisexec.services.failover.amf.admin.status import status_rows
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.failover.amf.limits import ATTRIBUTES_MAX
-from aisexec.services.failover.amf.replica.tasks import ReplicaTasks
+from aisexec.services.failover.amf.runner.replica_tasks import ReplicaTasks
 from aisexec.services.failover.amf.table import attributes
 from aisexec_tools.sim.services.amf import relay_log
 from libais.ocf.command import resource_elements

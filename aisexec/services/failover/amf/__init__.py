@@ -37,7 +37,7 @@ Each layer imports only layers that are listed before it:
     codec                                the wire format of messages and table snapshots
     reports                              sends this node's reports, also after a reload or a new ring
     drivers/                             how each kind of component is started, checked and stopped
-    replica/                             the local replica's role; its upper half works on runner/'s units
+    replica/                             the local replica's role, its driver, and the state that it keeps
     runner/                              brings this node's units to the state that the table assigns
     cluster/                             state exchange, hello, takeover, fencing, leases, maintenance, reload
     api/                                 library calls of SA Forum components and OCF agents

@@ -31,13 +31,13 @@ from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.failover.amf.health import observer, service_degraded, service_failed, service_unknown
 from aisexec.services.failover.amf.messages import AmfMessage, UnitFailed
-from aisexec.services.failover.amf.replica.owed import FormerPrimaries
 from aisexec.services.failover.amf.replica.switchover import Attempt, Switchover
 from aisexec.services.failover.amf.runner import trouble, waits
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
 from aisexec.services.failover.amf.runner.inventory import Inventory
 from aisexec.services.failover.amf.runner.leftovers import Outlook
 from aisexec.services.failover.amf.runner.recovery import FailureCount, RestartLoop
+from aisexec.services.failover.amf.runner.replica_owed import FormerPrimaries
 from aisexec.services.failover.amf.runner.sweeper import Sweeper
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter

@@ -1,5 +1,5 @@
-"""The local replica of a service: its role, its promotion and demotion, and what its agent is told.
+"""The local replica of a service: its role, its driver, and the state that outlasts the daemon.
 
-A `LocalUnit` holds the role, the driver and the switchover. The other modules work on a `LocalUnit`, and the
-unit's runner calls them. See docs/internals/replicas.md.
+A `LocalUnit` holds these parts, and they know nothing of it. The tasks that work on the unit are in
+runner/replica_*.py. See docs/internals/replicas.md.
 """

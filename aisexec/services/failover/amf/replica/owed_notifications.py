@@ -23,7 +23,7 @@ Owed = Mapping[int, tuple[str, ...]]
 
 
 class OwedNotifications(OwnAttribute):
-    """Only the replica's own node reads the attribute. replica/owed.py maintains it."""
+    """Only the replica's own node reads the attribute. runner/replica_owed.py maintains it."""
 
     def __init__(self, env: UnitEnvironment) -> None:
         super().__init__(env, _key_of)

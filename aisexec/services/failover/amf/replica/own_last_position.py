@@ -8,7 +8,7 @@ from aisexec.services.failover.amf.table.last_position import last_position_key,
 
 
 class OwnLastPosition(OwnAttribute):
-    """replica/receipt.py sets the attribute, and the node's next promotion deletes it."""
+    """runner/replica_receipt.py sets the attribute, and the node's next promotion deletes it."""
 
     def __init__(self, env: UnitEnvironment) -> None:
         super().__init__(env, lambda group, nodeid: last_position_key(env.host.table, group, nodeid))

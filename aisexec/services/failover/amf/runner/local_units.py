@@ -35,8 +35,6 @@ from aisexec.services.failover.amf.messages import (
     WaitReason,
 )
 from aisexec.services.failover.amf.names import service_of
-from aisexec.services.failover.amf.replica import following
-from aisexec.services.failover.amf.replica.notify import run_notify_action
 from aisexec.services.failover.amf.replica.role import PROMOTED_SUFFIX
 from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
@@ -45,6 +43,8 @@ from aisexec.services.failover.amf.runner.leader_watch import LeaderWatch
 from aisexec.services.failover.amf.runner.maintenance_end import MaintenanceEnd
 from aisexec.services.failover.amf.runner.prober import Prober
 from aisexec.services.failover.amf.runner.recovery import Budget
+from aisexec.services.failover.amf.runner.replica_following import answer_after_demotion, awaits_demotion
+from aisexec.services.failover.amf.runner.replica_notify import run_notify_action
 from aisexec.services.failover.amf.runner.sweeper import BOOT_STRAY_KEY, Sweeper
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
@@ -255,7 +255,7 @@ class LocalUnits:
         """The local replicas that keep running until a primary on another node is demoted."""
         asking = [unit for unit, wait in self.neighbours.waits.items() if wait.reason is WaitReason.DEMOTION]
         units = self.occupied
-        return [unit for unit in units if unit in asking or following.awaits_demotion(unit, self.host)]
+        return [unit for unit in units if unit in asking or awaits_demotion(unit, self.host)]
 
     @property
     def runs_dlm(self) -> bool:
@@ -547,7 +547,7 @@ class LocalUnits:
             return
         copy = next(filter(unit.agent.has_notify_action, unit.components), None)
         if message.operation == DETACH:
-            following.answer_after_demotion(unit, acknowledge)
+            answer_after_demotion(unit, acknowledge)
         elif copy and copy.name in unit.running and unit.starting is not copy:
             run_notify_action(unit, notification, acknowledge)
         else:
@@ -575,7 +575,7 @@ class LocalUnits:
         """Continue stopping the removed units, unless maintenance forbids that."""
         for runner in self._removed_runners:
             unit = runner.unit
-            stays = self.host.keeps_removed or following.awaits_demotion(unit, self.host)
+            stays = self.host.keeps_removed or awaits_demotion(unit, self.host)
             unit.env.host.mode = Mode.HOLD if stays else Mode.STOP
             runner.reconcile()
             if unit.is_busy:

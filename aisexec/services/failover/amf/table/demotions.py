@@ -1,7 +1,7 @@
 """Decides which assignments stay because of the stop order of replicas and of dependent services.
 
-A primary accepts writes until it is demoted, so its replicas stop only afterwards. replica/following.py
-applies the same order to the stops that change no assignment.
+A primary accepts writes until it is demoted, so its replicas stop only afterwards.
+runner/replica_following.py applies the same order to the stops that change no assignment.
 """
 
 from __future__ import annotations

@@ -1,5 +1,6 @@
 """The direction of imports between AMF's layers."""
 
+from graphlib import TopologicalSorter
 
 import pytest
 
@@ -21,7 +22,7 @@ MAY_IMPORT = {
     "codec": {*BASE, "header", "named_fields"},
     "reports": {"messages"},
     "drivers": {*BASE, "table", "reports"},
-    "replica": {*BASE, "table", "reports", "drivers", "runner"},
+    "replica": {*BASE, "table", "reports", "drivers"},
     "runner": {*BASE, "table", "reports", "drivers", "replica"},
     "cluster": {*BASE, "table", "reports", "header", "codec", "drivers", "replica", "runner"},
     "api": {*BASE, "table", "drivers", "runner", "cluster"},
@@ -33,15 +34,6 @@ MAY_IMPORT = {
         "routing",
     },
 }  # fmt: skip
-
-HELD_BY_UNITS = {
-    "role", "own_attribute", "own_view", "own_last_position", "owed_notifications", "driver", "switchover",
-    "poller",
-}  # fmt: skip
-"""The lower half of replica/, which a `LocalUnit` holds. The upper half works on a `LocalUnit`."""
-
-BELOW_REPLICA_TASKS = {"unit_state", "unit_reports", "waits", "reachable", "action_results"}
-"""The modules of runner/ that the upper half of replica/ may import."""
 
 each_source = pytest.mark.parametrize("path", SOURCES, ids=lambda path: str(path.relative_to(ROOT)))
 
@@ -58,18 +50,9 @@ def test_no_protocol_hides_a_reference_to_a_higher_layer(path):
     assert "typing.Protocol" not in imported_names(path)
 
 
-def imported_from(path, folder):
-    prefix = f"{PREFIX}{folder}."
-    return {name.removeprefix(prefix).partition(".")[0] for name in imported_names(path) if prefix in name}
-
-
-@pytest.mark.parametrize("path", sorted(ROOT.glob("replica/*.py")), ids=lambda path: path.name)
-def test_replica_has_a_half_on_each_side_of_the_state_of_a_unit(path):
-    if path.stem in HELD_BY_UNITS:
-        assert not imported_from(path, "runner")
-        assert imported_from(path, "replica") <= HELD_BY_UNITS
-    else:
-        assert imported_from(path, "runner") <= BELOW_REPLICA_TASKS
+def test_no_two_layers_may_import_each_other():
+    TopologicalSorter(MAY_IMPORT).prepare()  # This raises CycleError, which names the cycle.
+    assert MAY_IMPORT.keys() >= {path.relative_to(ROOT).parts[0].removesuffix(".py") for path in SOURCES}
 
 
 def test_only_one_module_knows_the_roles_of_a_replica():

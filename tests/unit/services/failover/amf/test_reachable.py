@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from aisexec.services.failover.amf.replica.following import _is_stuck
+from aisexec.services.failover.amf.runner.replica_following import _is_stuck
 
 
 class Unit:

@@ -9,12 +9,11 @@ from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import Wait
 from aisexec.services.failover.amf.names import short_name
-from aisexec.services.failover.amf.replica import following, going_back
-from aisexec.services.failover.amf.replica.owed import FormerPrimaries
-from aisexec.services.failover.amf.replica.receipt import Receipt
 from aisexec.services.failover.amf.replica.role import Change
 from aisexec.services.failover.amf.replica.switchover import Attempt
-from aisexec.services.failover.amf.runner import waits
+from aisexec.services.failover.amf.runner import replica_following, replica_going_back, waits
+from aisexec.services.failover.amf.runner.replica_owed import FormerPrimaries
+from aisexec.services.failover.amf.runner.replica_receipt import Receipt
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.demotions import due_roles
@@ -40,7 +39,7 @@ class ReplicaTasks:
     def may_promote(self, replica: Component) -> Wait | None:
         """Return what `advance_promotion` has to wait for."""
         unit = self._unit
-        if unit.switchover.attempt in _TRIED or going_back.must_announce(unit):
+        if unit.switchover.attempt in _TRIED or replica_going_back.must_announce(unit):
             return None
         return waits.may_promote(unit, replica)
 
@@ -53,8 +52,8 @@ class ReplicaTasks:
         if self._former_primaries.delays_promotion:
             # This can take minutes, in which the plan may change. An exit waits for a sleeping unit.
             unit.set_wait(self._former_primaries.wait)
-            yield from self._env.waiter.sleep(following.POLL_INTERVAL)
-        elif going_back.must_announce(unit):
+            yield from self._env.waiter.sleep(replica_following.POLL_INTERVAL)
+        elif replica_going_back.must_announce(unit):
             # This is a task of its own, after which a switchover can still be given up.
             yield from unit.agent.announce(replica, "promote")
             unit.switchover.advance(Attempt.ANNOUNCED)
@@ -148,11 +147,11 @@ class ReplicaTasks:
         unit = self._unit
         if unit.records.is_removed or self._reporter.has_announced_stop:
             return False
-        return following.is_follower(unit) or following.awaits_demotion(unit, self._env.host)
+        return replica_following.is_follower(unit) or replica_following.awaits_demotion(unit, self._env.host)
 
     def announce_stop(self) -> None:
         """Tell the primary's node of a stop that the assignment outlasts. Only the presence can show that."""
         unit = self._unit
-        if following.is_follower(unit):
+        if replica_following.is_follower(unit):
             is_final = unit.mode is Mode.STOP or unit.stopping_for
             self._reporter.send_presence(Presence.TERMINATING if is_final else Presence.RESTARTING)

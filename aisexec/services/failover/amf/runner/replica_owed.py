@@ -18,10 +18,10 @@ from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.drivers.replicas import Notification
 from aisexec.services.failover.amf.messages import Wait, WaitReason
-from aisexec.services.failover.amf.replica.backlog import ExtraQueries
-from aisexec.services.failover.amf.replica.failed_checks import FailedChecks
-from aisexec.services.failover.amf.replica.notify import run_notify_action
 from aisexec.services.failover.amf.replica.owed_notifications import END_OF_PRIMARY
+from aisexec.services.failover.amf.runner.replica_backlog import ExtraQueries
+from aisexec.services.failover.amf.runner.replica_failed_checks import FailedChecks
+from aisexec.services.failover.amf.runner.replica_notify import run_notify_action
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.last_position import has_applied_all
 from aisexec.services.failover.amf.table.positions import uses_positions

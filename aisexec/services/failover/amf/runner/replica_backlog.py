@@ -7,7 +7,7 @@ from typing import Final
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Mode
-from aisexec.services.failover.amf.replica.following import POLL_INTERVAL
+from aisexec.services.failover.amf.runner.replica_following import POLL_INTERVAL
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.last_position import (
     has_applied_all,

@@ -16,7 +16,7 @@ from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.drivers.replicas import Notification
 from aisexec.services.failover.amf.limits import FOLLOW_TIME
 from aisexec.services.failover.amf.messages import NotifyAgents, WaitReason
-from aisexec.services.failover.amf.replica.notify import has_succeeded, run_notify_action
+from aisexec.services.failover.amf.runner.replica_notify import has_succeeded, run_notify_action
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.failover.amf.table.promotions import NO_STAMP, Promotion, may_hide_promotion, promotions
 from aisexec.services.failover.amf.table.records import ACTIVE
