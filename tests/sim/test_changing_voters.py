@@ -12,6 +12,7 @@ from aisexec.services.corosync.votequorum.engine import VoteQuorum
 from aisexec.services.ledger import codec
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.facts import NO_TERM, BeginTerm, Memory
+from aisexec.services.ledger.stages import RingStage
 from aisexec_ipc.layouts.votequorum import QDEVICE_MASTER_WINS_REQUEST, VotequorumRequest
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster.disk import Disk
@@ -392,7 +393,7 @@ def test_node_that_gets_a_term_while_it_synchronises_is_a_witness_of_none():
     ledger = simulation.network.nodes[1].executive.services[Ledger.id]
     memory, ring = ledger.facts.memory, ledger.facts.ring
     assert memory.term != NO_TERM
-    ring.is_synchronised = False
+    ring.stage = RingStage()
     ledger._on_message(1, codec.encode(ring.seq, BeginTerm(memory, memory.term)))
     assert ledger.facts.memory == Memory(memory.charters, has_had_state=True)
 

@@ -220,7 +220,7 @@ def exit_in_new_ring(cluster, name, service):
     assert cluster.wait(lambda: cluster.totem(2).ring_id != ring_id, 1)
     cluster.pass_time(0.3)
     assert len(cluster.totem(2).members) == 3
-    assert ledger(cluster, "beta").facts.ring.has_early_term == (service in ("durable", "evt"))
+    assert ledger(cluster, "beta").facts.ring.stage.has_early_term == (service in ("durable", "evt"))
 
 
 @pytest.mark.tier("all", after=1)
@@ -343,7 +343,7 @@ def test_reload_around_the_beginning_of_an_early_term_stops_nothing(lead):
     cluster.pass_time(abs(lead))
     second()
     cluster.pass_time(LEASE + 1)
-    assert ledger(cluster, "alpha").facts.ring.has_early_term
+    assert ledger(cluster, "alpha").facts.ring.stage.has_early_term
     assert_is_unharmed(cluster, "alpha")
     cluster.reload(edited)
     assert cluster.runs("db", "beta")

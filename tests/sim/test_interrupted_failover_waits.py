@@ -61,7 +61,7 @@ WAITS = {
     ),
     "early term": Wait(
         {0: "slow-sync 2 10, restart-daemon node3"},
-        lambda run: run.service(1, Ledger).facts.ring.has_early_term,
+        lambda run: run.service(1, Ledger).facts.ring.stage.has_early_term,
         (2, 9.9), 1, 3, 3,
     ),
     "exit during a synchronisation": Wait(

@@ -24,6 +24,7 @@ The comments use these terms:
 The core has no state and sends nothing:
 
     charter       the agreed voters, lease and fence policy, and sets of charters
+    stages        how far a ring has come, and the only code that changes that
     facts         everything that one node knows, and the messages that carry it
     terms         which ring has a term, and what that term waits for (TERM, CONTINUE, EMPTY)
     decision      what this node may do now (LEASE, RELEASE, START)

@@ -148,8 +148,8 @@ def decide(facts: Facts, now: float) -> Decision:
     if Use.SERVICES in facts.unleased and any(here in charter.unleased for charter in charters.each):
         unleased |= Use.SERVICES
     decision = Decision(
-        is_deciding=not ring.is_decided,
-        accepts_commands=ring.has_term,
+        is_deciding=not ring.stage.is_decided,
+        accepts_commands=ring.stage.has_term,
         lineage=facts.lineage,
         lease=charters.own_lease,
         may_hold=charters.lists(here),
@@ -159,9 +159,9 @@ def decide(facts: Facts, now: float) -> Decision:
         requires_fence=requires_fence(facts),
         is_fenced_first=all(Use.SERVICES in charter.fenced_for(here) for charter in charters.each),
     )
-    if ring.has_early_term and facts.is_quorate and decision.may_hold:
+    if ring.stage.has_early_term and facts.is_quorate and decision.may_hold:
         return decision._replace(renewable=renewable(facts))
-    if not (ring.has_term and facts.is_quorate):
+    if not (ring.stage.has_term and facts.is_quorate):
         return decision
     proven_off = removed(facts, charters.removed)
     waits = (wait.with_proof(Use.ALL) if wait.nodeid in proven_off else wait for wait in memory.waits)

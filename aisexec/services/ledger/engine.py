@@ -43,6 +43,7 @@ from aisexec.services.ledger.facts import (
     Wait,
 )
 from aisexec.services.ledger.fences import Fences
+from aisexec.services.ledger.stages import Event
 from aisexec.totem.types import LOG_NOTICE, Configuration, RingId
 
 RELOADING_KEY: Final = "config.reload_in_progress"
@@ -87,10 +88,6 @@ class Ledger(Service):
         """The `lineage` of the last term that was opened."""
         self._sent_status: Status | None = None
         """The status that this node last sent in this ring, or None before it has sent its hello."""
-        self._is_proposing = False
-        """True while a message that this node has sent as the coordinator is in flight."""
-        self._is_broken = False
-        """True from a configuration change until the next ring begins to synchronise."""
         self._ended_at = 0.0
         """The time at which the last ring ended. The waits for its members count from then."""
         self._vote_needed_since = 0.0
@@ -121,7 +118,7 @@ class Ledger(Service):
     def renewing(self) -> Set[int]:
         """The members whose leases an early term is renewing."""
         ring = self.facts.ring
-        return ring.renewing if ring.has_early_term else frozenset()
+        return ring.renewing if ring.stage.has_early_term else frozenset()
 
     def keeps_services(self, nodeid: int) -> bool:
         """Return True if a member keeps, during the synchronisation, the services of this node's last term.
@@ -150,7 +147,7 @@ class Ledger(Service):
         knows_leases = bool(self.members) and context.aisexec_members <= self.members
         if not (context.quorate and context.sync_wait and knows_leases):
             return False
-        keeps_leases = ring.has_early_term or not ring.renewing
+        keeps_leases = ring.stage.has_early_term or not ring.renewing
         return keeps_leases and context.check_stall(at_once=True) is None
 
     @property
@@ -242,11 +239,11 @@ class Ledger(Service):
     def hand_over(self, *, has_left_others: bool) -> object:
         facts = self.facts
         fences = self.fences
-        waits = self._waits_after_ring(self._ended_at if self._is_broken else self.context.now)
+        waits = self._waits_after_ring(self._ended_at if facts.ring.stage.is_broken else self.context.now)
         memory = facts.memory._replace(waits=waits, escorts=())
         # Forget the ring, so that no later message changes the term.
         facts.ring = Ring()
-        self._is_broken = True
+        facts.ring.stage.apply(Event.RING_BROKE)
         self._unsent = []
         if memory.term == NO_TERM or not terms.stays_witness(memory.charters, has_left_others):
             return None
@@ -314,7 +311,7 @@ class Ledger(Service):
         if self._has_charter:
             self._storage.store(facts)
         status = self._status()
-        if self._sent_status not in (None, status) and facts.ring.has_agreed:
+        if self._sent_status not in (None, status) and facts.ring.stage.has_agreed:
             self._sent_status = status
             self._send(status)
         self._coordinate(decision)
@@ -355,7 +352,7 @@ class Ledger(Service):
             maintenance_ended=tuple(sorted(facts.services.maintenance_ended - facts.ring.members)),
             knows_maintenance=facts.services.knows_maintenance,
         )
-        if not (facts.ring.has_term and facts.memory.charters.is_changing):
+        if not (facts.ring.stage.has_term and facts.memory.charters.is_changing):
             return status
         obeys = tuple(index for index, since in enumerate(self._obeyed_at()) if since <= self.context.now)
         stored = facts.ring.changes if self._storage.is_synced else 0
@@ -379,24 +376,22 @@ class Ledger(Service):
         facts = self.facts
         ring = facts.ring
         now = self.context.now
-        if self._is_proposing or self._is_broken or not (ring.is_synchronised or ring.has_early_term):
-            return
-        if facts.nodeid != min(ring.statuses, default=None):
+        if not ring.stage.may_propose or facts.nodeid != min(ring.statuses, default=None):
             return
         message: CoordinatorMessage | None
-        if not (ring.has_term or ring.has_early_term):
+        if not (ring.stage.has_term or ring.stage.has_early_term):
             message = terms.begin_term(facts, self._next_term(), now)
-            if message is None and not ring.is_decided:
+            if message is None and not ring.stage.is_decided:
                 message = EndTerm()  # the members wait for a decision, even if it is that there is no term
         elif not terms.keeps_term(facts):
             message = EndTerm()
-        elif ring.has_early_term:
-            message = OpenTerm() if ring.is_synchronised else None
+        elif ring.stage.has_early_term:
+            message = OpenTerm() if ring.stage.is_synchronised else None
         else:
             charters = changes.next_change(facts, decision)
             message = None if charters is None else Change(charters)
         if message is not None:
-            self._is_proposing = True
+            ring.stage.on_proposal_sent()
             if isinstance(message, BeginTerm | Change):
                 facts.proposed_at = now
             self._send(message)
@@ -408,8 +403,9 @@ class Ledger(Service):
     # Messages.
 
     def _send(self, message: LedgerMessage) -> None:
-        if self.facts.ring.has_agreed and not self._is_broken:
-            self._unsent.append(codec.encode(self.facts.ring.seq, message))
+        ring = self.facts.ring
+        if ring.stage.has_agreed and not ring.stage.is_broken:
+            self._unsent.append(codec.encode(ring.seq, message))
             self.on_token_passed()
 
     @property
@@ -438,40 +434,38 @@ class Ledger(Service):
         if isinstance(message, CoordinatorMessage):
             if sender != min(ring.statuses, default=None):
                 return
-            self._is_proposing = False
+            ring.stage.on_proposal_delivered()
         match message:
-            case AskRenewal() if not ring.has_agreed:
+            case AskRenewal() if not ring.stage.has_agreed:
                 ring.renewing.add(sender)
-            case Hello(status, memory) if not ring.has_agreed:
+            case Hello(status, memory) if not ring.stage.has_agreed:
                 ring.statuses[sender] = status
                 self._record_times(sender, status.times)
                 ring.memories[sender] = memory.shifted(self.context.now)
             case Status() if sender in ring.statuses:
                 ring.statuses[sender] = message
                 self._record_times(sender, message.times)
-            case BeginTerm() | OpenTerm() if not ring.is_synchronised:
+            case BeginTerm() | OpenTerm() if not ring.stage.is_synchronised:
                 # This node has not synchronised, so it misses a term in which the other members may act. It
                 # forgets its last term, because otherwise, as a witness, it would later claim to know it all.
                 facts.memory = Memory(facts.memory.charters, facts.memory.has_had_state)
             case BeginTerm():
                 self._join_term(message)
                 self._open_term()
-            case BeginEarlyTerm() if not ring.has_agreed:
+            case BeginEarlyTerm() if not ring.stage.has_agreed:
                 self._join_term(message)
-                ring.has_had_early_term = True
-                ring.has_early_term = not self._is_broken
+                ring.stage.apply(Event.EARLY_TERM_BEGAN)
             case OpenTerm() if facts.has_had_term:
                 self._open_term()
             case EndTerm():
-                if ring.has_term or ring.has_early_term:
+                if ring.stage.has_term or ring.stage.has_early_term:
                     self._vote_needed_since = -inf
-                ring.has_term = ring.has_early_term = False
-                ring.is_decided = ring.is_synchronised and not self._is_broken
-            case Change(charters) if ring.is_synchronised and facts.has_had_term:
+                ring.stage.apply(Event.TERM_ENDED)
+            case Change(charters) if ring.stage.is_synchronised and facts.has_had_term:
                 self._adopt(charters)
             case ConfirmOff():
                 self._on_confirm_off(message)
-        if ring.has_agreed:
+        if ring.stage.has_agreed:
             self._update()
 
     def _join_term(self, message: BeginTerm | BeginEarlyTerm) -> None:
@@ -492,8 +486,7 @@ class Ledger(Service):
         ring = facts.ring
         waits = tuple(wait for wait in facts.memory.waits if wait.nodeid not in ring.members)
         facts.memory = facts.memory._replace(waits=waits)
-        ring.has_early_term = False
-        ring.has_term = ring.is_decided = not self._is_broken
+        ring.stage.apply(Event.TERM_OPENED)
         # Apply the operator's confirmations, which the coordinator may have missed when it sent `BeginTerm`.
         for nodeid in sorted(ring.off):
             self._on_confirm_off(ConfirmOff(facts.memory.term, nodeid))
@@ -515,7 +508,7 @@ class Ledger(Service):
         facts = self.facts
         ring = facts.ring
         term, nodeid, is_running = message
-        if term == NO_TERM and not ring.has_term:
+        if term == NO_TERM and not ring.stage.has_term:
             ring.off |= {nodeid} - ring.members
         elif term in (NO_TERM, facts.memory.term) and nodeid not in ring.members:
             waits = {wait.nodeid: wait for wait in facts.memory.waits}
@@ -536,10 +529,9 @@ class Ledger(Service):
         """End the term, because members may deliver different messages in a transitional configuration."""
         context = self.context
         facts = self.facts
-        if not self._is_broken:
+        if not facts.ring.stage.is_broken:
             self._ended_at = context.ring_ended_at
-            self._is_broken = True
-        facts.ring.has_term = facts.ring.has_early_term = facts.ring.is_decided = False
+        facts.ring.stage.apply(Event.RING_BROKE)
         escorts = tuple(nodeid for nodeid in facts.memory.escorts if nodeid in change.members)
         facts.memory = facts.memory._replace(escorts=escorts)
         self._unsent = []
@@ -566,8 +558,6 @@ class Ledger(Service):
         facts.ring = Ring(ring_id.seq, frozenset(members))
         facts.times = {nodeid: times for nodeid, times in facts.times.items() if nodeid in known}
         facts.is_forced = False
-        self._is_broken = False
-        self._is_proposing = False
         self._sent_status = None
         self.fences.on_new_ring()
 
@@ -622,7 +612,7 @@ class Ledger(Service):
         ring.left |= dict.fromkeys(ring.members - self.context.aisexec_members, Use.ALL)
 
     def on_synchronised(self) -> None:
-        self.facts.ring.is_synchronised = True
+        self.facts.ring.stage.apply(Event.SYNCHRONISED)
         self._update()
 
 

@@ -197,7 +197,7 @@ class Explanations:
         context = self._context
         ring = self._facts.ring
         quorum = quorum_view(self._context)
-        is_waiting = context.map.number(WAIT_FOR_ALL_KEY) and not (context.quorate or ring.has_term)
+        is_waiting = context.map.number(WAIT_FOR_ALL_KEY) and not (context.quorate or ring.stage.has_term)
         if not (is_waiting and self._fences.accepts_confirmation):
             return []
         return self._names(nodeid for nodeid, _ in quorum.votes if nodeid not in ring.members | ring.off)
@@ -378,7 +378,7 @@ class Explanations:
         """
         ring = self._facts.ring
         charters = self._facts.memory.charters
-        is_known = ring.is_synchronised or not self._context.options.votequorum
+        is_known = ring.stage.is_synchronised or not self._context.options.votequorum
         return (is_known and nodeid not in ring.statuses) or Use.SERVICES in charters.unleased_for(nodeid)
 
     # Forecasts.

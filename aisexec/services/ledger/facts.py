@@ -10,6 +10,7 @@ from operator import or_
 from typing import Final, NamedTuple
 
 from aisexec.services.ledger.charter import Charter, Charters, Use
+from aisexec.services.ledger.stages import RingStage
 
 SERVICE: Final = 13
 
@@ -226,7 +227,7 @@ class Services(NamedTuple):
 
 @dataclass(slots=True)
 class Ring:
-    """The facts that last for one ring. Apart from `is_synchronised`, only delivered messages change them."""
+    """The facts that last for one ring. Apart from `stage`, only delivered messages change them."""
 
     seq: int = 0
     members: frozenset[int] = frozenset()
@@ -240,20 +241,9 @@ class Ring:
     """The absent nodes that an operator has confirmed off for the ring's next term."""
     renewing: set[int] = field(default_factory=set)
     """The members that have asked for an early term, which renews their leases and no others."""
-    is_synchronised: bool = False
-    is_decided: bool = False
-    """True once the synchronised ring has learned whether it has a term, and until the ring breaks."""
-    has_term: bool = False
-    """True while the ring has an open term. An early term does not count."""
-    has_early_term: bool = False
-    has_had_early_term: bool = False
+    stage: RingStage = field(default_factory=RingStage)
     changes: int = 0
     """The number of times that the members have adopted a set of charters."""
-
-    @property
-    def has_agreed(self) -> bool:
-        """True once all hellos are in and the members exchange the ledger's other messages."""
-        return self.is_synchronised or self.has_had_early_term
 
     @property
     def wishes(self) -> list[Charter]:
@@ -323,4 +313,4 @@ class Facts:
     @property
     def has_had_term(self) -> bool:
         """True if this node has been in a term of the current ring, even an early one."""
-        return self.ring.has_agreed and not self.ring.memories and self.memory.term != NO_TERM
+        return self.ring.stage.has_agreed and not self.ring.memories and self.memory.term != NO_TERM

@@ -209,9 +209,9 @@ class Fences:
         if is_off:
             self.absent.on_proof(nodeid)
             self._context.report_nodes_off(set(self.absent.select(lambda node: node.has_pending_proof)))
-        elif self._facts.ring.has_term:  # otherwise the next term fences the node again
+        elif self._facts.ring.stage.has_term:  # otherwise the next term fences the node again
             self.absent.on_cut_off(nodeid)
-        if self._facts.ring.has_term:
+        if self._facts.ring.stage.has_term:
             self._send(ConfirmOff(self._facts.memory.term, nodeid, is_running=not is_off))
 
     # Operators' commands.
@@ -227,7 +227,7 @@ class Fences:
         ring = self._facts.ring
         if not context.options.votequorum:
             return True
-        if ring.has_term:
+        if ring.stage.has_term:
             self._give_proof(nodeid, is_off=True)
             self._record_confirmation(nodeid)
             return True
@@ -245,12 +245,12 @@ class Fences:
         context = self._context
         ring = self._facts.ring
         quorum = quorum_view(self._context)
-        if ring.has_term or not context.options.votequorum:
+        if ring.stage.has_term or not context.options.votequorum:
             return True
         votes = dict(quorum.votes)
         total = max(quorum.expected, sum(votes.values()) + quorum.device)
         has_majority = 2 * sum(votes.get(member, 1) for member in ring.members) > total
-        return ring.is_decided and (context.quorate or has_majority or self.is_two_node)
+        return ring.stage.is_decided and (context.quorate or has_majority or self.is_two_node)
 
     def _record_confirmation(self, nodeid: int) -> None:
         self.monitor.note_departure(nodeid, Departure.CONFIRMED_OFF)

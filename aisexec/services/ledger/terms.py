@@ -150,7 +150,8 @@ def device_is_witness(facts: Facts, witnesses: Iterable[Memory]) -> bool:
     # The hellos cover the time until they were sent, and the coordinator's own vote covers the rest.
     # A starting daemon has no vote before its last barrier. It needs none if no absent node can get the vote.
     is_complete = united(memory.charters for memory in memories).nodes <= facts.ring.members
-    has_not_moved = facts.voted_since <= facts.proposed_at or (is_complete and not facts.ring.is_synchronised)
+    is_early = not facts.ring.stage.is_synchronised
+    has_not_moved = facts.voted_since <= facts.proposed_at or (is_complete and is_early)
     return has_not_moved and all(memory.kept_device_vote for memory in memories)
 
 
@@ -243,7 +244,7 @@ def _overridden(facts: Facts, charters: Charters) -> frozenset[int]:
     Such nodes are assumed to form no ring of their own (assumption 1 in docs/internals/ledger.md), so their
     votes count towards this ring's majority as if they were members.
     """
-    waits = facts.memory.waits if facts.ring.has_term else ()
+    waits = facts.memory.waits if facts.ring.stage.has_term else ()
     proven = (wait.nodeid for wait in waits if wait.proven == Use.ALL)
     return removed(facts, {*facts.ring.off, *proven, *charters.removed})
 

@@ -38,7 +38,7 @@ def _in_records(ledger: Ledger) -> Iterator[str]:
         if node == NOTHING_KNOWN:
             yield f"node {nodeid} has an empty record"
         # Between two terms, the ledger's ring may still list a node that has left.
-        is_member = ring.has_term and nodeid in ring.members
+        is_member = ring.stage.has_term and nodeid in ring.members
         if is_member and node._replace(restart_deadline=-inf) != NOTHING_KNOWN:
             yield f"member {nodeid} is recorded as absent: {node}"
 

@@ -128,7 +128,9 @@ def _report_open() -> Patches:
 
     def with_early_term(self: Lck, change: Configuration) -> None:
         facts = self._ledger.facts
-        if facts.ring.has_had_early_term and facts.memory.charters.nodes <= facts.ring.members:
+        stage = facts.ring.stage
+        was_early = stage.has_agreed and not stage.is_synchronised
+        if was_early and facts.memory.charters.nodes <= facts.ring.members:
             self._doubts.on_clear(facts.lineage)
         on_configuration(self, change)
 

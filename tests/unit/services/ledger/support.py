@@ -20,6 +20,7 @@ from aisexec.services.ledger.facts import (
     TermId,
     Wait,
 )
+from aisexec.services.ledger.stages import Event, RingStage
 
 LEASED = Path(__file__).with_name("format_1.json").read_bytes()
 IN_MAINTENANCE = Path(__file__).with_name("format_1_in_maintenance.json").read_bytes()
@@ -58,20 +59,28 @@ def empty(charter: Charter) -> Memory:
     return Memory(Charters((charter,), is_doubted=True), has_had_state=False)
 
 
+def stage_after(*events: Event) -> RingStage:
+    stage = RingStage()
+    for event in events:
+        stage.apply(event)
+    return stage
+
+
 def after_hellos(memories: dict[int, Memory], corosync=(), **more) -> Facts:
     """Return the facts of a quorate ring that has yet to begin a term."""
     statuses = {
         nodeid: Status(one.charters.each[0], is_intact=not one.charters.is_doubted)
         for nodeid, one in memories.items()
     }
-    ring = Ring(8, frozenset({*memories, *corosync}), statuses, memories, is_synchronised=True)
+    stage = stage_after(Event.SYNCHRONISED)
+    ring = Ring(8, frozenset({*memories, *corosync}), statuses, memories, stage=stage)
     return Facts(1, memories[1], ring, is_quorate=True, **more)
 
 
 def in_term(memory: Memory, members, wish: Charter | None = None, **more) -> Facts:
     """Return the facts of a term whose members' files all call for `wish`, or else for its first charter."""
     statuses = dict.fromkeys(members, Status(wish or memory.charters.each[0]))
-    ring = Ring(4, frozenset(members), statuses, is_synchronised=True, is_decided=True, has_term=True)
+    ring = Ring(4, frozenset(members), statuses, stage=stage_after(Event.SYNCHRONISED, Event.TERM_OPENED))
     ring.changes = 1
     return Facts(1, memory, ring, is_quorate=True, **more)
 

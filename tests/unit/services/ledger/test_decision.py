@@ -8,6 +8,7 @@ import pytest
 from aisexec.services.ledger.charter import FenceScope, Use
 from aisexec.services.ledger.decision import Claim, decide
 from aisexec.services.ledger.facts import UNLISTED, Status, StopTimes
+from aisexec.services.ledger.stages import Event
 from tests.unit.services.ledger.support import THREE, TWO_NODE, absent, both, in_term, voters, witness
 
 LATE = 1e6
@@ -19,7 +20,8 @@ def without_third(wait, charter=THREE, **more):
 
 def test_nothing_is_claimed_or_released_outside_a_term():
     inquorate, ended = in_term(witness(THREE), {1, 2, 3}), in_term(witness(THREE), {1, 2, 3})
-    inquorate.is_quorate = ended.ring.has_term = False
+    inquorate.is_quorate = False
+    ended.ring.stage.apply(Event.TERM_ENDED)
     for decision in decide(inquorate, 0.0), decide(ended, 0.0):
         assert (decision.term, decision.claim(Use.LOCKS), decision.is_sole) == (None, Claim.NOTHING, False)
         assert not decision.is_released(4, Use.LOCKS)
