@@ -4,7 +4,9 @@ import pytest
 
 from aisexec.services.data.kv import engine
 from aisexec_ipc import kv
+from aisexec_ipc.state_keys import COPYING
 from aisexec_tools.sim.cluster.clients import PROGRAMS
+from tests.harness.shared.sim.catching_up import state_of
 from tests.harness.shared.sim.kv_plans import THREE, checked, client, reads, simulate
 from tests.harness.shared.sim.kv_servers import LEADER, SETUPS, Servers, StoreClient
 
@@ -72,6 +74,16 @@ def test_journals_keep_one_lease_and_the_key_expires_after_a_power_cut():
     calls = checked(simulate(plan + client(9, 2, "read") + client(22, 3, "read") + "heal 23\n"))
     assert reads(calls, 0) == [[b"a"], []]
     assert list(map(len, listed(calls))) == [1, 1, 0]
+
+
+@pytest.mark.tier("test")
+def test_node_that_copies_the_store_repeats_a_write_with_its_ttl():
+    plan = THREE + "0 slow-data 1 0.05\n" + client(1, 1, "put y 20000") + "2 lose 3\n2.1 start 3\n"
+    simulation = simulate(plan + client(3, 1, "ttl a 60 1 0.1") + client(7, 3, "read") + "heal 8\n")
+    during = state_of(simulation, 3, 3.1)
+    calls = checked(simulation)
+    assert during == [(True, COPYING)]
+    assert reads(calls, 7) == [[b"a", b"y"]]
 
 
 def test_no_member_writes_the_key_beside_the_previous_release():

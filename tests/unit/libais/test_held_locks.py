@@ -70,6 +70,15 @@ def test_change_is_stopped_by_the_locks_with_which_it_began():
     run_change("put", send)
 
 
+def test_change_is_stopped_by_a_lock_that_was_acquired_after_an_earlier_change():
+    handle = Handle()
+    handle.acquire()
+    run_change("put", send)
+    handle.acquire()._set_lost()
+    with pytest.raises(LockLostError, match="lock '1' is lost"):
+        run_change("put", send)
+
+
 def test_locks_of_one_handle_do_not_keep_another_alive():
     kept = Handle().acquire()
     dropped = Handle().acquire()
