@@ -7,7 +7,6 @@ from math import inf
 
 import pytest
 
-from aisexec.services.base.messages import OLDEST_LEVEL, PROTOCOL_LEVEL
 from aisexec.services.failover.amf.runner import waits
 from aisexec.services.failover.amf.table.records import StopCause
 from aisexec_ipc.layouts.amf import Operation
@@ -46,12 +45,10 @@ def unit_on(cluster, node):
     return cluster.node(node).guard.kernel.systemd.unit("db.service")
 
 
-def start(text, *, needs=SAVE_TIME, nodes=2, previous=""):
+def start(text, *, needs=SAVE_TIME, nodes=2):
     cluster = Failover(text, nodes, settings=replace(FAST, token=3.0, consensus=3.6))
     unit = unit_on(cluster, "alpha")
     unit.stop_time, unit.stop_timeout = needs, "15min"
-    if previous:
-        cluster.node(previous).is_previous_release = True
     assert cluster.start().wait(lambda: unit.state == "active", 30)
     cluster.pass_time(2)
     return cluster, unit
@@ -74,15 +71,12 @@ def causes(cluster, at="alpha"):
     return {has.stop_cause for units in cluster.engine(at).table.assignments for has in units.values()}
 
 
-def restart_as(cluster, name, *, is_previous):
+def restart(cluster, name):
     node = cluster.node(name)
     node.leave()
     assert cluster.wait(lambda: not node.up, 10)
-    node.is_previous_release = is_previous
     node.start()
-    level = OLDEST_LEVEL if is_previous else PROTOCOL_LEVEL
     assert cluster.wait(lambda: node.up and cluster.engine(name).table.may_assign, 15)
-    assert cluster.engine().table.protocol_level == level
 
 
 # A check that has failed before the stop.
@@ -316,9 +310,8 @@ def test_follower_waits_for_no_leader_that_starts_after_it():
     assert cluster.wait(lambda: unit_on(cluster, "beta").state == "active", 10)
 
 
-@pytest.mark.parametrize("previous", ["", "beta"])
-def test_move_for_a_follower_waits_for_the_end_of_a_restart(previous):
-    cluster, _ = start(db() + follower("run = /bin/web"), needs=6.0, previous=previous)
+def test_move_for_a_follower_waits_for_the_end_of_a_restart():
+    cluster, _ = start(db() + follower("run = /bin/web"), needs=6.0)
     assert cluster.order(Operation.RESTART, "db") == "OK"
     cluster.pass_time(1)
     assert cluster.order(Operation.LOCK, "web/alpha") == "OK"
@@ -394,25 +387,24 @@ def test_status_names_the_limit_of_a_slow_stop_and_how_to_end_it(operation):
     assert (health.slow_stops, health.in_transition) == ((), False)
 
 
-# The previous release.
+# Members that join.
 
 
-@pytest.mark.parametrize("falls", [True, False], ids=["falls", "rises"])
-def test_move_stays_planned_when_the_level_changes(falls):
-    cluster, unit = start(db("nodes = alpha beta"), nodes=3, previous="" if falls else "gamma")
+def test_move_stays_planned_when_a_member_restarts():
+    cluster, unit = start(db("nodes = alpha beta"), nodes=3)
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
-    restart_as(cluster, "gamma", is_previous=falls)
+    restart(cluster, "gamma")
     assert StopCause.URGENT not in causes(cluster)
     assert not is_killed(cluster, unit)
 
 
-def test_urgent_stop_stays_urgent_when_the_level_falls():
+def test_urgent_stop_stays_urgent_when_a_member_restarts():
     base = service("base", "run = /bin/base", "nodes = beta")
     cluster, unit = start(base + db("nodes = alpha", "after = base", "restart_with = base"), nodes=3)
     assert cluster.order(Operation.LOCK, "db") == "OK"
     cluster.pass_time(1)
     cluster.node("beta").guard.kill("base")
     cluster.pass_time(2)
-    restart_as(cluster, "gamma", is_previous=True)
+    restart(cluster, "gamma")
     assert StopCause.URGENT in causes(cluster)
     assert is_killed(cluster, unit)
