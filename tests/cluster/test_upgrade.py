@@ -206,7 +206,7 @@ def serves_work_queue(node: Node) -> bool:
 def check_cron_job(cluster: Cluster, done: Path) -> None:
     """Check that a cron job which is started on all nodes runs exactly once."""
     job = ["run", "--no-wait", done.name, "--", "sh", "-c", f"echo done >>{done}"]
-    command = [sys.executable, "-m", "aisexec_tools.compat.lck", *job]
+    command = [sys.executable, "-m", "aisexec_tools.aisctl", "lock", *job]
     nodes = [node.popen(command) for node in cluster.nodes.values()]
     assert sorted(node.wait(TIMEOUT) for node in nodes) == [0, 75, 75]
     assert done.read_text() == "done\n"
