@@ -21,6 +21,19 @@ SECTION = "What is guaranteed"
 
 PROMISE = re.compile(r"<!-- promise: ([\w-]+) -->")
 
+TOO_SLOW = frozenset({
+    "alert-never-blocks", "alert-partitions", "amf-commands-survive", "amf-edit-in-maintenance",
+    "amf-failure-timeout", "amf-fittest-node", "amf-follower-no-bounce", "amf-last-node",
+    "amf-lost-as-maintenance-ends", "amf-node-rename", "amf-node-rename-replicas", "amf-rename",
+    "amf-retry-backoff", "amf-rolling", "amf-service-maintenance", "amf-shutdown-waits",
+    "amf-starting-replica", "apply-least-restart", "ckpt-wait-is-excused", "degraded-serves",
+    "degraded-spares-healthy", "degraded-status", "dlm-clean-return", "dlm-clean-stop", "dlm-one-fence",
+    "early-minority-first", "failover-time", "guard-alone", "guard-identity", "guard-observe", "guard-tables",
+    "lease-no-alert", "lease-outlasts", "notice-never-blocks", "pair-rides-out", "planned-work",
+    "status-healthy-fails-over", "status-is-current", "status-is-true",
+})  # fmt: skip
+"""The promises for whose simulations `make test` has no time."""
+
 
 class Row(NamedTuple):
     """One promise in the table."""
@@ -31,6 +44,17 @@ class Row(NamedTuple):
     """The checker properties and the tests that verify the promise."""
     mutations: tuple[str, ...]
     """The planted faults that those checkers must detect."""
+
+    @property
+    def quickest_test(self) -> str | None:
+        """The simulated test that `make test` runs for this promise. The row names it first."""
+        tests = (check for check in self.checks if check.startswith("tests/sim/"))
+        return None if self.identifier in TOO_SLOW else next(tests, None)
+
+    @property
+    def quickest_fault(self) -> str | None:
+        """The planted fault whose plan `make test` plays instead, if the row names no simulated test."""
+        return None if self.identifier in TOO_SLOW or self.quickest_test else next(iter(self.mutations), None)
 
 
 def rows() -> Iterator[Row]:

@@ -6,6 +6,9 @@
 
 The mark goes on a function, a parameter or a module. The marks of a function and its parameters override the
 module's, and among them the highest tier wins. A test without any mark has the tier of its folder.
+
+One rule overrides the marks: the quickest simulated test of each promise in tests/sim/promises.md runs in
+tier `test` at the latest. That is the case that the row names, or else the function's first case.
 """
 
 from __future__ import annotations
@@ -18,6 +21,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.promises import rows
+
 TIERS = ("quick", "test", "ci", "all")
 """Each tier includes the ones before it."""
 
@@ -27,6 +32,10 @@ DEFAULTS = {"unit": "quick", "golden": "quick", "wire": "quick", "sim": "ci", "d
 TESTS = Path(__file__).parents[1]
 MARK = re.compile(r'\btier[(=]"(\w+)"')
 MODULE_MARK = re.compile(r'^pytestmark = (?:\[\n)?.*?\btier\("(\w+)"\)', re.M)
+
+PROMISED_RANK = TIERS.index("test")
+PROMISED_TESTS = {row.quickest_test for row in rows() if row.quickest_test}
+PROMISED_FILES = {TESTS.parent / test.partition("::")[0] for test in PROMISED_TESTS}
 
 
 def rank_of_folder(path: Path) -> int:
@@ -39,7 +48,8 @@ def rank_of_file(path: Path) -> int:
     """Return a rank that no test in this file is below. This reads the text, because importing is slow."""
     text = path.read_text(encoding="utf-8")
     marked = [TIERS.index(name) for name in MARK.findall(text) if name in TIERS]
-    return min(marked if marked and MODULE_MARK.search(text) else [*marked, rank_of_folder(path)])
+    rank = min(marked if marked and MODULE_MARK.search(text) else [*marked, rank_of_folder(path)])
+    return min(rank, PROMISED_RANK) if path in PROMISED_FILES else rank
 
 
 def ranks(items: Iterable[pytest.Item]) -> Iterator[int]:
@@ -53,7 +63,9 @@ def ranks(items: Iterable[pytest.Item]) -> Iterator[int]:
         for node, mark in item.iter_markers_with_node("tier"):
             if _applies(item, cases[function], *mark.args, **mark.kwargs):
                 (own if node is item else inherited).append(TIERS.index(mark.args[0]))
-        yield max(own or inherited or [folder_rank(item.path)])
+        rank = max(own or inherited or [folder_rank(item.path)])
+        is_promised = item.nodeid in PROMISED_TESTS or (function in PROMISED_TESTS and cases[function] == 0)
+        yield min(rank, PROMISED_RANK) if is_promised else rank
         cases[function] += 1
 
 

@@ -194,3 +194,9 @@ def test_wait_for_a_node_that_has_never_started_ends_by_itself():
     (read,) = Outcome(source_goes("crash 1\n7 start 1").replace("3.5 start 3\n", "")).calls(12, "read")
     assert read.answer.error == CsError.BAD_HANDLE
     assert read.until == pytest.approx(7 + CKPT_MISSING_SECONDS, abs=0.5)
+
+
+def test_wait_continues_while_only_some_holders_are_off():
+    plan = source_goes("partition 1/2,3,4 4", nodes="1 2 3 4 5")
+    plan = plan.replace("3.5 start 5\n", "0 start 5\n0.5 unplug 5\n")
+    assert Outcome(f"{plan}5.6 confirm-off 2 5\n{SET_DEFAULT}").sections() == {*SECTIONS, "default"}

@@ -6,7 +6,7 @@ from math import inf
 import pytest
 
 from aisexec.services.ledger.charter import FenceScope, Use
-from aisexec.services.ledger.decision import Claim, decide
+from aisexec.services.ledger.decision import Claim, decide, renewable
 from aisexec.services.ledger.facts import UNLISTED, Status, StopTimes
 from aisexec.services.ledger.stages import Event
 from tests.unit.services.ledger.support import THREE, TWO_NODE, absent, both, in_term, voters, witness
@@ -92,3 +92,15 @@ def test_cluster_without_a_nodelist_waits_until_it_has_met_the_expected_nodes(ex
     facts = in_term(witness(THREE, absent(UNLISTED)), {1, 2, 3})
     facts.ring.statuses[2] = Status(THREE, expected)
     assert decide(facts, LATE).clear == clear
+
+
+@pytest.mark.parametrize(
+    ("released", "renewed"),
+    [(Use.NONE, Use.ALL), (Use.LOCKS, Use.SERVICES | Use.DURABLE), (Use.ALL, Use.NONE)],
+)
+def test_early_term_renews_no_use_that_the_others_have_released(released, renewed):
+    """If the ring broke now, the others would grant a released use at once, beside the renewed lease."""
+    waits = absent(3, released=Use.SERVICES), absent(1, released=released)
+    facts = in_term(witness(THREE, *waits), {1, 2})
+    facts.ring.renewing = frozenset({1})
+    assert renewable(facts) == renewed
