@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import itertools
 import threading
+from unittest.mock import Mock
 
 import pytest
 
@@ -22,7 +23,7 @@ from aisexec_tools.common import lck_job
 from libais import ckpt, errors
 from libais._common.node_probe import NodeProbe, NodeState
 from libais.connection.session import Session
-from libais.connection.settings import Settings
+from libais.connection.settings import Settings, _Opener
 from libais.lck._leaders import LeaderValues
 from tests.unit.libais.scripted_executive import TIMEOUT, ScriptedExecutive
 
@@ -147,6 +148,26 @@ def test_settings_raise_the_loss_every_time_and_report_it_once(daemon, settings,
         assert not isinstance(raised.value, KeyError | ValueError)
     assert [(loss.kind, loss.name) for loss in losses] == [("settings", "state")]
     assert daemon.requests.count(CkptRequest.CHECKPOINT_OPEN) == 1
+
+
+def created(number):
+    size = layout.CKPT_IDENTIFY_RESPONSE.size
+    response = layout.CkptIdentifyResponse(CkptRequest.IDENTIFY, size, CsError.OK, number)
+    return layout.CKPT_IDENTIFY_RESPONSE.pack(response)
+
+
+def test_settings_reopen_the_same_dictionary_but_no_later_namesake(daemon, handle, losses, monkeypatch):
+    monkeypatch.delitem(FIXED_ANSWERS, CkptRequest.IDENTIFY)
+    daemon.answers = iter([created(7), created(7), created(8)])
+    opener = _Opener(Mock(report=losses.append), "state", durable=True, max_keys=None)
+    opened = [opener.open(handle) for _ in range(2)]
+    assert CkptRequest.CHECKPOINT_CLOSE not in daemon.requests
+    opened.append(opener.open(handle))
+    assert daemon.requests[-2:] == [CkptRequest.IDENTIFY, CkptRequest.CHECKPOINT_CLOSE]
+    daemon.answers = itertools.repeat(CsError.BAD_HANDLE)
+    with pytest.raises(libais.CheckpointLostError):
+        opened[-1].get("key")
+    assert [loss.name for loss in losses] == ["state"]
 
 
 def test_loss_during_an_iteration_does_not_end_it_quietly(daemon, handle):
