@@ -203,6 +203,20 @@ def test_publisher_times_out_behind_a_hung_daemon_and_loses_nothing(cluster, siz
     assert ids in (got, got[:-1])
 
 
+@pytest.mark.tier("test")
+def test_event_whose_publish_has_returned_arrives_without_a_further_call(cluster, monkeypatch):
+    """The socket fills up before the limit in bytes, and the daemon reads only announced events."""
+    monkeypatch.setattr("libais._common.node_probe.QUORUM_QUERY_TIMEOUT", 0.05)
+    name = next(NAMES)
+    publisher, subscriber = warmed_up(cluster.events(name, subscribe=False)), cluster.events(name, "wanted")
+    ids = []
+    with paused(publisher), contextlib.suppress(TimeoutError):
+        while not connection_of(publisher).needs_flush:
+            ids.append(publisher.publish(b"", "wanted", timeout=0.2))
+    assert ids
+    assert [event.event_id for event in received(subscriber, len(ids))] == ids
+
+
 def test_timeout_of_a_task_admits_that_its_event_may_arrive(cluster, monkeypatch):
     """The socket is full, so the tasks wait in the queue although their events are in the ring."""
     monkeypatch.setattr("libais._common.node_probe.QUORUM_QUERY_TIMEOUT", 0.05)
