@@ -227,7 +227,7 @@ def test_shutdown_hands_over_to_the_replica_that_has_the_last_writes(agent):
         assert not cluster.lost_rows()
 
 
-@pytest.mark.parametrize("agent", AGENTS)
+@pytest.mark.parametrize("agent", ["mariadb", pytest.param("redis", marks=pytest.mark.tier("test"))])
 def test_replica_that_did_not_answer_is_compared_with_the_last_position_later(agent):
     with databases(2, agent) as cluster:
         replica = cluster["node2"]

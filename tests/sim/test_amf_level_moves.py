@@ -135,6 +135,8 @@ def test_primary_serves_until_the_replica_has_applied_its_backlog(line):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @commands
 def test_timeout_during_the_wait_withdraws_the_command(line):
     with databases() as cluster:

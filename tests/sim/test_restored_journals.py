@@ -344,6 +344,7 @@ def test_choice_keeps_the_changes_that_a_stalled_disk_has_missed(seconds):
     assert story.kept() == {1: [BACKUP], 2: [BACKUP]}
 
 
+@pytest.mark.tier("test")
 def test_second_restore_of_a_backup_conflicts_with_the_first():
     story = meeting(PAIR, [1, 2], client(9, 1, "delete a z") + restart(PAIR, 11, 12))
     story.restore(11.5, 1)
