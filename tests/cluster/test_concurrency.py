@@ -11,9 +11,12 @@ import pytest
 
 import libais
 from aisexec.services.data.lck.limits import LCK_LISTED_MAX
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_response
 from aisexec_tools.testing import dev_node
 from libais import lck, msg
 from libais.errors import TryAgainError
+from tests.harness.shared.cluster.lock_crowds import Tap
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0
@@ -216,17 +219,15 @@ def test_errors_of_a_waiting_task(node):
 
 
 @pytest.mark.tier("ci")
-def test_timeout_of_a_task_covers_the_time_in_which_the_daemon_takes_no_request(node, monkeypatch):
-    def refuse(*request):
-        raise TryAgainError("the send queue is full")
-
+def test_timeout_of_a_task_covers_the_time_in_which_the_daemon_takes_no_request(node):
     async def main(handle):
         async with asyncio.timeout(TIMEOUT):
-            monkeypatch.setattr(handle, "_request_once", refuse)
+            is_busy = True
+            Tap(handle._connection, lambda _: pack_response(0, CsError.TRY_AGAIN) if is_busy else None)
             calls = [handle.aexclusive(f"late{number}", 0.1) for number in range(5)]
             errors = await asyncio.gather(*calls, return_exceptions=True)
             assert [type(error) for error in errors] == [lck.LockedError] * 5
-            monkeypatch.undo()
+            is_busy = False
             await (await handle.aexclusive("late0", TIMEOUT)).arelease()
 
     with node.selected(), lck.Handle(retry_for=2 * TIMEOUT) as handle:
