@@ -19,7 +19,7 @@ FOUND = [
     ("lck-command-outlives", "lck", 7),
     ("lck-lease-from-now", "lck", 253),
     ("lck-goodbye-at-once", "lck", 44),
-    ("lck-own-numbers", "lck", 1),
+    ("lck-own-numbers", "lck", 70),
     ("lck-ghosts", "lck", 29),
     ("lck-job-forgotten", "lck", 304),
     ("lck-orphans-untold", "lck", 10),
