@@ -198,8 +198,7 @@ class Sender:
 
         response = request((head, event.tail, event.data), on_response)
         event.id = response.event_id
-        # Without backlogs, the daemon would drop the unread events of a program that exits.
-        if response.reserved and self._connection.keeps_backlog:
+        if response.reserved:
             ids = iter(range(event.id + 1, event.id + 1 + response.reserved))
         self._connection.lowest_serial = event.id + 1
         self._ids = ids

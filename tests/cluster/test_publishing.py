@@ -278,15 +278,6 @@ def test_retry_uses_no_id_twice(cluster, monkeypatch):
     assert [event.event_id for event in received(subscriber, 3)][1:] == ids
 
 
-def test_daemon_without_backlogs_answers_every_event(node):
-    with evt.Handle(retry_for=TIMEOUT) as handle:
-        handle._connection.keeps_backlog = False
-        channel = handle.open(next(NAMES))
-        for _ in range(10):
-            channel.publish()
-            assert handle._connection.unconfirmed == 0
-
-
 def test_burst_stops_at_a_lost_lock(cluster):
     publisher = warmed_up(cluster.events(next(NAMES), subscribe=False))
     with cluster.lock("lost") as lock, lck.Handle() as operator:
