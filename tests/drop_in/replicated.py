@@ -202,7 +202,7 @@ class Replicated(ABC):
         faults.apply()
 
     def assert_refused(self, arguments):
-        """Assert that a command fails, and that the primary goes on serving. Return the output."""
+        """Assert that a command fails, and that the primary keeps serving. Return the output."""
         primary = self.primary()
         status, output = self.aisctl(arguments)
         print(f"aisctl {arguments}: {status}\n{output}")

@@ -106,7 +106,7 @@ class Exit:
         current = []
         for wait in self._advance_stage(stage, now):
             deadline = self._stop_deadline(now) if stage is Stage.STOPPING else self._deadlines[stage]
-            # A service has its own limit by the services' clock, which stands still between two inputs.
+            # A service has its own limit by the services' clock, which does not advance between two inputs.
             has_expired = now >= deadline or executive.now >= wait.until
             self._log_once(wait, has_expired=has_expired)
             if not has_expired:

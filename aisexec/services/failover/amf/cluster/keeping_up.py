@@ -95,7 +95,7 @@ class KeepingUp:
         state = reported(table, unit)
         if state is None:
             return has_not_waited
-        # A diverged replica goes on receiving, but cannot apply. A later answer alone can seem diverged too.
+        # A diverged replica keeps receiving, but cannot apply. A later answer alone can seem diverged too.
         answers = [state, *earlier.state] if earlier is not None and earlier.state else []
         if {self._database.compare(one.applied, primary.applied) for one in answers} == {Order.DIVERGED}:
             return True

@@ -202,12 +202,12 @@ class _Electorate:
         is_unable = table.lacks_disk_for_promotion(unit) or table.is_in_maintenance(unit.nodeid)
         return table.is_in_service(unit) and not (is_barred or is_unable)
 
-    def _merit(self, unit: Unit, rivals: list[Unit]) -> tuple[int, ...]:
+    def _merit(self, unit: Unit, others: list[Unit]) -> tuple[int, ...]:
         """Return the order among replicas that have received the same. Placement keeps a move's target."""
         is_last = unit.nodeid == self._record.primary
         has_failed = unit.number in self._table.recovering or is_exhausted(self._table, unit.number)
         own = self._states[unit.number].applied
-        overtaken = sum(compare(own, self._states[other.number].applied) is Order.AHEAD for other in rivals)
+        overtaken = sum(compare(own, self._states[other.number].applied) is Order.AHEAD for other in others)
         return is_last and not has_failed, overtaken, not is_last
 
 

@@ -36,10 +36,10 @@ def by_last_primary(table: Table, group: Group, choice: Choice) -> Choice:
     if will_start or is_joining(table, last.nodeid):
         return choice._replace(scores={})
     if last.number in scores and _is_redis(table, last):
-        rivals = [table.cluster.units[one] for one, score in scores.items() if score > scores[last.number]]
-        if not all(has_reported_final(table, rival) for rival in rivals):
+        others = [table.cluster.units[one] for one, score in scores.items() if score > scores[last.number]]
+        if not all(has_reported_final(table, other) for other in others):
             return choice._replace(scores={})
-        doubted = (rival.number for rival in rivals if not _may_outrank(table, rival, last))
+        doubted = (other.number for other in others if not _may_outrank(table, other, last))
         scores = {**scores, **dict.fromkeys(doubted, scores[last.number])}
     best = max(scores.values())
     if scores.get(last.number) == best:
@@ -52,16 +52,16 @@ def _is_redis(table: Table, unit: Unit) -> bool:
     return is_redis and uses_positions(table, table.cluster.groups[unit.group])
 
 
-def _may_outrank(table: Table, rival: Unit, last: Unit) -> bool:
+def _may_outrank(table: Table, other: Unit, last: Unit) -> bool:
     """Return True if a Redis replica's higher score counts against the last primary.
 
     A restart can end the history in which offsets compare. Nothing then shows that the replica has received
     the last writes, because a rename, a failed query or a loss of quorum skips the wait for them.
     """
-    state = reported(table, rival)
+    state = reported(table, other)
     if state is None:
         return False
-    if table.attributes.value(followed_key(table, rival)) == state.run:
+    if table.attributes.value(followed_key(table, other)) == state.run:
         return True  # it has outlasted the primary, whose restart may have cost data
     own = reported(table, last)
     if own is not None and REDIS.compare(state.received, own.applied) is Order.AHEAD:
