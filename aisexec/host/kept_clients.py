@@ -115,6 +115,8 @@ class KeptClients:
         self._kill = kill
         self._deliver = deliver
         self._clients: dict[str, _Client] = {}
+        self._ended: dict[str, int] = {}
+        """The program that was ended last for each name. It may exit by itself before the guard kills it."""
 
     def ask(self, number: int, component: str, command: Command, timeout: float) -> None:
         """Have a `Ran` event delivered with the program's answer to the command's input.
@@ -140,7 +142,7 @@ class KeptClients:
         """Handle the exit of a program. Return False if the result is that of another command."""
         component = next((name for name, one in self._clients.items() if one.number == result.number), None)
         if component is None:
-            return False
+            return result.number in self._ended.values()
         client = self._clients.pop(component)
         client.read()
         client.close()
@@ -187,5 +189,6 @@ class KeptClients:
     def _end(self, component: str) -> _Client:
         client = self._clients.pop(component)
         client.close()
+        self._ended[component] = client.number
         self._kill(client.number)
         return client
