@@ -466,6 +466,12 @@ class CkptChangesResponse(NamedTuple):
     section_count: U32
 
 
+class CkptIdSize(NamedTuple):
+    """The length that precedes each id in a string list."""
+
+    section_id_size: U32
+
+
 class CkptSectionsRequest(NamedTuple):
     """The READ_SECTIONS, STORE_SECTIONS and DELETE_SECTIONS requests, followed by a string list of ids.
 
@@ -542,6 +548,7 @@ CKPT_FOLLOW_RESPONSE = Layout(CkptFollowResponse, align=0)
 CKPT_CHANGES_REQUEST = Layout(CkptChangesRequest, align=0)
 CKPT_CHANGES_RESPONSE = Layout(CkptChangesResponse, align=0)
 CKPT_SECTIONS_REQUEST = Layout(CkptSectionsRequest, align=0)
+ID_SIZE = Layout(CkptIdSize, align=0)
 CKPT_CONTENTS_RESPONSE = Layout(CkptContentsResponse, align=0)
 CKPT_OPEN_EVENT = Layout(CkptOpenEvent, align=0)
 CKPT_SYNCHRONIZE_EVENT = Layout(CkptSynchronizeEvent, align=0)

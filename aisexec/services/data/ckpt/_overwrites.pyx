@@ -40,9 +40,8 @@ cdef packed struct Overwrite:  # aisexec_ipc.layouts.ckpt.CKPT_OVERWRITE_REQUEST
     uint32_t data_size
     uint32_t pad
 
-cdef packed struct StoreOne:  # aisexec_ipc.layouts.ckpt.CKPT_SECTIONS_REQUEST and the size of the only id
-    int32_t id
-    int32_t pad1
+cdef packed struct StoreOne:  # aisexec_ipc.layouts.ckpt.CKPT_SECTIONS_REQUEST + aisexec_ipc.layouts.ckpt.ID_SIZE
+    int64_t id
     int64_t size
     uint32_t checkpoint
     uint32_t section_count
@@ -61,7 +60,6 @@ cdef uint64_t MIX = ckpt_state._MIX
 cdef object new_tuple = tuple.__new__
 
 assert Undecided._fields == ("pending", "serial", "changed", "detail", "durable", "creates")
-assert sizeof(StoreOne) == CKPT_SECTIONS_REQUEST.size + sizeof(uint32_t)
 
 
 cdef bytes as_overwrite(bytes message):
@@ -123,7 +121,7 @@ cdef class OverwriteRequests:
         if PyBytes_GET_SIZE(message) < <Py_ssize_t>sizeof(StoreOne):
             return False
         original = message
-        if (<const StoreOne *>PyBytes_AS_STRING(original)).id == STORE_SECTIONS:
+        if <int32_t>(<const StoreOne *>PyBytes_AS_STRING(original)).id == STORE_SECTIONS:
             store = <const StoreOne *>PyBytes_AS_STRING(original)
             message = as_overwrite(<bytes>original)
         if message is None or PyBytes_GET_SIZE(message) < <Py_ssize_t>sizeof(Overwrite):
