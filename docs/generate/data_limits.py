@@ -412,6 +412,7 @@ GATEWAY: Final = (
         size(gateway.BUFFERED_BYTES_MAX),
         f"Requests and answers over {size(gateway.SMALL_BYTES)} fail.",
     ),
+    Limit("Encoded long answers of all clients", size(gateway.KEPT_BYTES_MAX), "Further ones take longer."),
 )
 
 LIBRARIES: Final = (
