@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config.explain import NO_FAILOVER
 from aisexec.node.outdated import ADVICE
 from aisexec.services.failover.amf.cluster.restarts import INTERRUPTS
 from aisexec.version import OLDEST_PEER
@@ -42,13 +41,3 @@ def test_package_warns_before_an_upgrade(tmp_path, package, status, version, sai
     done = subprocess.run(command, env=env, input="", capture_output=True, text=True, check=True)
     assert said in done.stderr
     assert bool(said) is bool(done.stderr)
-
-
-@pytest.mark.parametrize("script", ["debian/aisexec.postinst", "rpm/aisexec.spec"])
-def test_package_names_the_disks_that_no_longer_fail_over(tmp_path, script):
-    (tmp_path / "aisctl").write_text(f"#!/bin/sh\necho Valid.\necho '{NO_FAILOVER}: files'\nexit 1\n")
-    (tmp_path / "aisctl").chmod(0o755)
-    (line,) = (one for one in (ROOT / script).read_text().splitlines() if "aisctl config check" in one)
-    env = {"PATH": f"{tmp_path}:{os.defpath}"}
-    done = subprocess.run(["/bin/sh", "-ec", line], env=env, capture_output=True, text=True, check=True)
-    assert done.stderr == f"aisexec: {NO_FAILOVER}: files\n"

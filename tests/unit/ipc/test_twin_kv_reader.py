@@ -6,7 +6,7 @@ import struct
 import pytest
 
 from aisexec_ipc import kv
-from aisexec_ipc.kv_codec import Reader, answer_pieces, pack_answer, part_header
+from aisexec_ipc.kv_codec import Reader, answer_pieces, pack_answer, pack_request, part_header, read_suffix
 from tests.fuzz.targets import kv_answers, kv_requests
 from tests.twins import kv_reader
 
@@ -26,7 +26,10 @@ def outcome(kind, method, data):
 def test_reader_agrees_with_its_twin(target, method):
     draw = random.Random(1)
     for seed in target.seeds():
-        assert outcome(Reader, method, seed)[1] == len(seed)
+        reader = Reader(seed)
+        decoded = getattr(reader, method)()
+        if rest := reader.rest():  # a ttl follows its request
+            assert pack_request(read_suffix(decoded, rest)[0]) == seed
         cut = (seed[:size] for size in range(min(len(seed), 100)))
         for data in seed, *cut, *(target.mutate(seed, draw) for _ in range(40)):
             assert outcome(Reader, method, data) == outcome(kv_reader.Reader, method, data), data

@@ -53,7 +53,8 @@ MEMBERS = (NodeHealth("alpha", 1, NodeState.ONLINE), NodeHealth("beta", 2, NodeS
 def connect_to(monkeypatch, rows, health):
     """Let the commands reach a mock of the daemon, and return it."""
     amf = MagicMock(**{"entities.return_value": rows, "health.return_value": health})
-    monkeypatch.setattr("libais.amf_admin.Handle", lambda **_: nullcontext(amf))
+    for module in "libais.amf_admin", "aisexec_tools.common.amf.catch_up":
+        monkeypatch.setattr(f"{module}.Handle", lambda **_: nullcontext(amf))
     return amf
 
 
