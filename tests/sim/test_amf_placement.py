@@ -96,14 +96,14 @@ def test_leader_stays_for_an_optional_follower_and_for_one_that_it_would_lose(se
 
 @needs_provider
 def test_replicated_leader_is_promoted_where_its_follower_can_run():
-    db = "service db {\nagent = ocf:heartbeat:redis\nstandby = all\n}\n"
+    db = "service db {\nagent = ocf:pacemaker:Stateful\nstandby = all\n}\n"
     cluster = Failover(db + conf(app="with = db")).start()
     assert cluster.wait(lambda: cluster.running("app"), 20)
     (first,) = cluster.running("app")
     cluster.pass_time(0.5)
     assert cluster.order(Operation.LOCK, f"app/{first}") == "OK"
     assert cluster.wait(lambda: cluster.running("app") not in ([], [first]), 20)
-    assert len(cluster.running("db", "redis")) == 3
+    assert len(cluster.running("db", "Stateful")) == 3
 
 
 @pytest.mark.parametrize(("minutes", "remembered"), [(19, True), (21, False)])
