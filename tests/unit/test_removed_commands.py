@@ -42,7 +42,7 @@ def test_table_shows_yes_for_each_replacement_that_asks():
 
 def test_debian_shows_the_table_as_news():
     entries = runpy.run_path(str(ROOT / "debian" / "make-changelog"))["entries"]
-    news = entries(CHANGES, "Somebody <somebody@example.org>", "+deb12", as_news=True)
+    news = entries(CHANGES, "Maintainer <maintainer@example.org>", "+deb12", as_news=True)
     assert re.search(r"^aisexec \(2\.0\.0\S*\) unstable; urgency=medium\n\n  aisexec-amf, ", news, re.M)
     assert "\n  aisexec-msg purge, unlink\n      aisctl queue purge --yes, remove --yes\n" in news
     assert "aisexec (1.13.0)" not in news

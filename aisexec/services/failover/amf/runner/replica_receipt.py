@@ -124,8 +124,8 @@ class Receipt:
             known = self._gains.get(other.nodeid)
             if known is None or received not in (None, known[0]):
                 known = self._gains[other.nodeid] = received, self._now
-            patience = GAIN_WAIT_MAX if state is None or state.is_following else LINK_WAIT_MAX
-            is_gaining |= self._now < known[1] + patience
+            timeout = GAIN_WAIT_MAX if state is None or state.is_following else LINK_WAIT_MAX
+            is_gaining |= self._now < known[1] + timeout
         return is_gaining
 
     def _known_to_lack(self, position: str | None) -> list[Unit]:
