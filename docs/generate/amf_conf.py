@@ -186,7 +186,7 @@ SERVICE: Final = {
     ),
     "migration_threshold": Key(
         "NUMBER",
-        "[Moves](guarantees.md#when-a-service-fails) the service at this many failures on one node."
+        "[Moves](../operating/amf.md#when-a-service-fails) the service at this many failures on one node."
         " With `0`, a step that keeps failing is always restarted on its node.",
         str(MIGRATION_THRESHOLD),
     ),
@@ -220,7 +220,7 @@ SERVICE: Final = {
     ),
     "address_probe": Key(
         "no",
-        "Adds the [virtual IPs](guarantees.md#virtual-ips) without first checking whether another "
+        "Adds the [virtual IPs](../operating/amf.md#virtual-ips) without first checking whether another "
         "machine uses them.",
         "`yes`",
     ),

@@ -249,7 +249,7 @@ CLIENTS: Final = (
         "The daemon also refuses root and the etcd gateway.",
     ),
     Limit(
-        "[Backlogs](guarantees.md#when-a-program-ends) of disconnected clients",
+        "[Backlogs](../programming/c.md#when-a-program-ends) of disconnected clients",
         f"{count(ipc.BACKLOGS_MAX)} each for CPG, EVS and events, each within its request ring",
         "New connections to that service get `TRY_AGAIN`. No backlog is dropped.",
     ),

@@ -1,4 +1,4 @@
-"""Reads the promise markers in the manual, and the table that says how each promise is checked."""
+"""Reads the promise markers in the manual and in docstrings, and the table that says how each promise is checked."""
 
 from __future__ import annotations
 
@@ -10,11 +10,8 @@ from typing import NamedTuple
 from tests.harness.pages import PAGES, ROOT
 
 TABLE = ROOT / "tests" / "sim" / "promises.md"
-GUARANTEES = ROOT / "docs" / "reference" / "guarantees.md"
-"""The operators' guarantees. Each of its main sections needs a marker."""
 
-MANUAL = [page for page in PAGES if page != ROOT / "docs" / "internals" / "promises.md"]
-"""All pages but the one that shows a marker as an example."""
+PRODUCT = ("aisexec", "guard", "ipc", "libais", "tools")
 
 SECTION = "What is guaranteed"
 """A section with this heading needs a marker on any page."""
@@ -72,11 +69,17 @@ def _names(cell: str) -> tuple[str, ...]:
     return tuple(name.strip("` ") for name in cell.split(", ") if name.strip("` -"))
 
 
-def unmarked_sections(text: str, *, all_sections: bool = False) -> list[str]:
+def marked_files() -> list[Path]:
+    """Return the pages, and the sources whose docstrings have markers."""
+    sources = (path for folder in PRODUCT for path in sorted((ROOT / folder).rglob("*.py")))
+    return [*PAGES, *(path for path in sources if "<!-- promise" in path.read_text(encoding="utf-8"))]
+
+
+def unmarked_sections(text: str) -> list[str]:
     """Return the headings of the main sections that need a marker and have none."""
     sections = (section.partition("\n") for section in text.split("\n## ")[1:])
     unmarked = (heading for heading, _, body in sections if not PROMISE.search(body))
-    return [heading for heading in unmarked if all_sections or heading == SECTION]
+    return [heading for heading in unmarked if heading == SECTION]
 
 
 def malformed_markers(text: str) -> list[str]:

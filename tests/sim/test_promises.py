@@ -16,20 +16,20 @@ from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.mutations import MUTATIONS
 from tests.harness.pages import ROOT
 from tests.harness.promises import (
-    GUARANTEES,
-    MANUAL,
     PROMISE,
     SECTION,
     TABLE,
     TOO_SLOW,
     Row,
     malformed_markers,
+    marked_files,
     rows,
     unmarked_sections,
 )
 from tests.sim.mutation_plans import plans, property_of
 
 ROWS = list(rows())
+MARKED = marked_files()
 WHERE = TABLE.relative_to(ROOT)
 CHECKERS: dict[str, Checker] = {property_of(checker): checker for checker in ALL}
 PLANS = {row.quickest_fault: next(plans(row.quickest_fault)) for row in ROWS if row.quickest_fault}
@@ -40,12 +40,12 @@ def first_with_plan_of(fault: str) -> str:
     return next(name for name, plan in PLANS.items() if plan == PLANS[fault])
 
 
-@pytest.mark.parametrize("page", MANUAL, ids=lambda page: str(page.relative_to(ROOT)))
+@pytest.mark.parametrize("page", MARKED, ids=lambda page: str(page.relative_to(ROOT)))
 @pytest.mark.tier("test")
 def test_every_section_of_guarantees_has_valid_markers(page: Path) -> None:
     text = page.read_text(encoding="utf-8")
     advice = f"End each guarantee with <!-- promise: IDENTIFIER -->, and add its row to {WHERE}."
-    assert unmarked_sections(text, all_sections=page == GUARANTEES) == [], advice
+    assert unmarked_sections(text) == [], advice
     assert malformed_markers(text) == [], f"{advice} Other text gets no marker."
 
 
@@ -65,24 +65,16 @@ Marked. <!-- promise: b --> Advice. <!-- another comment -->
 Advice.
 """
     assert unmarked_sections(page) == [SECTION]
-    assert unmarked_sections(page, all_sections=True) == [SECTION, "Plain"]
     assert malformed_markers(page) == ["<!-- promise a -->"]
 
 
 @pytest.mark.tier("test")
-def test_guides_leave_their_guarantees_to_the_reference() -> None:
-    guides = {page.name: page.read_text() for page in MANUAL if page.parent.name == "operating"}
-    assert guides
-    assert [name for name, text in guides.items() if PROMISE.search(text) or SECTION in text] == []
-
-
-@pytest.mark.tier("test")
 def test_promises_and_rows_match_one_to_one() -> None:
-    marked = [(page, name) for page in MANUAL for name in PROMISE.findall(page.read_text(encoding="utf-8"))]
-    listed = [(row.page, row.identifier) for row in ROWS]
+    marked = [name for page in MARKED for name in PROMISE.findall(page.read_text(encoding="utf-8"))]
+    listed = [row.identifier for row in ROWS]
     assert set(marked) - set(listed) == set(), f"these promises have no row in {WHERE}"
-    assert set(listed) - set(marked) == set(), f"these rows of {WHERE} have no promise on their page"
-    assert len(marked) == len(listed) == len({name for _, name in listed}), "an identifier is used twice"
+    assert set(listed) - set(marked) == set(), f"these rows of {WHERE} have no marker"
+    assert len(marked) == len(listed) == len(set(listed)), "an identifier is used twice"
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.identifier)
