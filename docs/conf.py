@@ -76,6 +76,11 @@ def add_navigation(app: Sphinx, name: str, source: list[str]) -> None:
     source[0] = source[0].replace("\n## ", f"\n{''.join(trees)}## ", 1)
 
 
+def link_to_changelog(app: Sphinx, name: str, source: list[str]) -> None:
+    """Lead the links to CHANGES.md, which is outside this folder, to the page that includes it."""
+    source[0] = source[0].replace("](../../CHANGES.md", "](../reference/changelog.md")
+
+
 def collapse_sidebar(app: Sphinx, page: str, template: str, context: dict[str, Any], tree: object) -> None:
     """Fold each group of the sidebar, except that of the current page. The theme folds only subpages."""
     before, *groups = re.split(r'<p class="caption"[^>]*>', context["furo_navigation_tree"])
@@ -103,5 +108,6 @@ def mark_examples(app: Sphinx, what: str, name: str, obj: object, options: objec
 def setup(app: Sphinx) -> None:
     app.add_source_parser(ManualPage)
     app.connect("source-read", add_navigation)
+    app.connect("source-read", link_to_changelog)
     app.connect("html-page-context", collapse_sidebar, priority=900)  # after the theme
     app.connect("autodoc-process-docstring", mark_examples)

@@ -8,6 +8,7 @@ from typing import Final
 
 import pytest
 
+from aisexec.version import VERSION
 from aisexec_guard.environment import INHERITED_VARIABLES
 from aisexec_ipc.errors import CsError
 from docs.generate import commands
@@ -39,7 +40,9 @@ def anchors(page: Path) -> set[str]:
     return {re.sub(r"[^\w\- ]", "", heading.lower()).strip().replace(" ", "-") for heading in headings}
 
 
-@pytest.mark.parametrize("page", [*PAGES, *TEST_PAGES], ids=lambda page: str(page.relative_to(ROOT)))
+@pytest.mark.parametrize(
+    "page", [*PAGES, ROOT / "CHANGES.md", *TEST_PAGES], ids=lambda page: str(page.relative_to(ROOT))
+)
 def test_links_and_named_files_exist(page: Path) -> None:
     text = without_code(page.read_text())
     wrong = []
@@ -61,13 +64,14 @@ def test_index_links_to_every_page() -> None:
     assert set(PAGES) - linked == {index, ROOT / "README.md"}
 
 
-def test_only_the_upgrade_pages_name_releases() -> None:
-    releases = "|".join(map(re.escape, re.findall(r"^## (\S+) ", (ROOT / "CHANGES.md").read_text(), re.M)))
+def test_only_the_upgrade_page_names_releases() -> None:
+    older = re.findall(r"^\| (\d+\.\d+\.\d+) \|", (ROOT / "CHANGES.md").read_text(), re.M)
+    releases = "|".join(map(re.escape, {VERSION, *older}))
     # A version of other software follows that software's name.
     release = re.compile(rf"(?<![\w.])(?<!corosync )(?<!OpenAIS )({releases})(?!\.?\d)")
     pages = [*PAGES, *(ROOT / "docs" / "man").iterdir()]
     naming = {page.name for page in pages if release.search(page.read_text())}
-    assert naming == {"upgrading.md", "older-releases.md"}
+    assert naming == {"upgrading.md"}
 
 
 @pytest.mark.parametrize("folder", ["operating", "programming", "reference"])

@@ -18,25 +18,22 @@ ROOT = Path(__file__).parents[2]
 CHANGES = (ROOT / "CHANGES.md").read_text()
 
 
-def test_the_newest_release_is_this_version() -> None:
-    releases = re.findall(r"^## (\S+) ", CHANGES, re.MULTILINE)
-    assert releases[0] == VERSION
-    numbers = [tuple(map(int, release.split("."))) for release in releases]
-    assert numbers == sorted(numbers, reverse=True)
+def test_the_only_entry_is_this_version() -> None:
+    assert re.findall(r"^## (\S+) ", CHANGES, re.MULTILINE) == [VERSION, "Older"]
 
 
-def test_each_entry_says_first_what_users_must_do():
-    *entries, _first_release = CHANGES.split("\n## ")[1:]
-    for entry in entries:
-        assert re.match(r".*\n\n### What to do\n", entry)
-        headings = re.findall(r"^### (.*)", entry, re.MULTILINE)
-        assert headings == sorted(headings, key=["What to do", "New", "Fixed"].index)
+def test_the_entry_says_first_what_users_must_do():
+    entry = CHANGES.split("\n## ")[1]
+    assert re.match(r".*\n\n### What to do\n", entry)
+    headings = re.findall(r"^### (.*)", entry, re.MULTILINE)
+    assert headings == sorted(headings, key=["What to do", "New", "Fixed"].index)
 
 
 def test_older_releases_name_their_commits():
-    page = (ROOT / "docs/reference/older-releases.md").read_text()
-    commits = dict(re.findall(r"^\| (\S+) \| `(\w+)` \|$", page, re.MULTILINE))
-    assert [*reversed(commits)] == re.findall(r"^## (\S+) ", CHANGES, re.MULTILINE)[1:-1]
+    commits = dict(re.findall(r"^\| (\S+) \| `(\w+)` \|$", CHANGES, re.MULTILINE))
+    numbers = [tuple(map(int, release.split("."))) for release in (*commits, VERSION)]
+    assert numbers == sorted(numbers)
+    assert recorded()[0] in (VERSION, [*commits][-1])
     if not shutil.which("git"):
         pytest.skip("needs package: git")
     for release, commit in commits.items():
@@ -51,7 +48,7 @@ def test_debian_reads_the_same_changes(tmp_path: Path) -> None:
     make = runpy.run_path(str(ROOT / "debian" / "make-changelog"))
     text = make["entries"](CHANGES, "Somebody <somebody@example.org>", "+deb12")
     assert text.startswith(f"aisexec ({VERSION}+deb12) unstable; urgency=medium\n\n  * ")
-    assert text.count("\n -- Somebody <somebody@example.org>  ") == CHANGES.count("\n## ")
+    assert text.count("\n -- Somebody <somebody@example.org>  ") == 1
     assert [*make["points_of"]("* a\n\n### Fixed\n\n* b\n  c\n* d\n")] == ["a", "Fixed: b c", "Fixed: d"]
     assert [*make["points_of"]("### Fixed\n\n#### Network\n\n* a\n")] == ["Fixed (Network): a"]
     file = tmp_path / "changelog"
@@ -93,8 +90,7 @@ def test_a_change_that_users_see_raises_the_version() -> None:
 
 def test_each_removal_has_an_upgrade_step() -> None:
     released, before = recorded()
-    since = CHANGES.partition(f"\n## {released} ")[0]
-    steps = "".join(re.findall(r"^### What to do\n(.*?)(?=^##|\Z)", since, re.MULTILINE | re.DOTALL))
+    (steps,) = re.findall(r"^### What to do\n(.*?)^###? ", CHANGES, re.MULTILINE | re.DOTALL)
     missing = unannounced(before - surface(), steps)
     assert not missing, (
         f"Release {released} has {', '.join(missing)}, and this one does not. Restore what was removed by"
