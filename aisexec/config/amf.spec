@@ -20,7 +20,8 @@ boot_time = duration(default=300000, unit=ms, change=reload)
 fence_timeout = duration(default=60000, min=1000, unit=ms, change=reload)
 # The fence devices to try, as levels that are separated by commas. For example, 'board, pdu_a + pdu_b' tries
 # the device board first. If board fails, both pdu_a and pdu_b must succeed. To include the agent from
-# amf.fence, use the name default.
+# amf.fence, use the name default. A level is skipped for a node that none of its devices can fence. If only
+# some of them can, the configuration is invalid.
 fence_levels = text(default='', change=reload)
 # With yes, a node that fails to stop a service is fenced, or its own watchdog resets it. The service can then
 # fail over. With no, the failover waits until the stop succeeds.

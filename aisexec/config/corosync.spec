@@ -418,16 +418,18 @@ state_dir = text(default='/var/lib/corosync', change=start)
 [resources]
 # Watchdog device, such as /dev/watchdog. The watchdog resets the machine if the daemon hangs for
 # watchdog_timeout, or if a monitored resource fails. The value off, or no value, disables the watchdog.
+# The daemon feeds the device twice in each timeout, and disarms it at a clean exit.
 watchdog_device = text(default=None, change=start)
 # Time after which the watchdog resets a hung node, from 2 to 120 seconds.
 watchdog_timeout = u32(default=6, unit=s, change=live)
 # To monitor memory use or load, add a subsection memory_used (in percent) or load_15min, and set its key max.
 # In the same subsection, set recovery to the action to take when max is exceeded: none, watchdog, reboot or
-# shutdown.
+# shutdown. A value that has exceeded max counts as failed, even if it drops, until you change a key in its
+# subsection. Removing max stops the monitoring.
 [[system]]
 ___many___ = text
 [[[__many__]]]
-# Interval between checks of a monitored system resource.
+# Interval between checks of a monitored system resource. Default: 3000.
 poll_period = u64(default=None, unit=ms, change=live)
 ___many___ = text
 # Processes that are monitored through SAM, the Simple Availability Manager.

@@ -2,6 +2,9 @@
 
 Pacemaker runs the action `monitor`, by pcs's default every 60 s, and tries it twice. The action here is
 `status` where the agent has one, because that also shows whether the node's plug or address is right.
+
+The peer with the lowest id tests a node's devices, also after a reload, a rejoin or `aisctl node fence-test`.
+A node that is off is tested too, because the others must fence it again if they lose quorum or restart.
 """
 
 from __future__ import annotations

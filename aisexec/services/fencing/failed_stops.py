@@ -1,4 +1,9 @@
-"""Fences the members that cannot stop a service."""
+"""Fences the members that cannot stop a service, also one that has been removed from amf.conf.
+
+A member that is spared retries the stop, and kills the processes of the agent whose stop has failed. If its
+guard does not report which steps still run, all of its services wait, and after a restart of its daemon no
+service starts at all. The status then names the node.
+"""
 
 from __future__ import annotations
 

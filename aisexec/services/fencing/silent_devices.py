@@ -6,6 +6,11 @@ can rejoin.
 
 The first query runs while Totem waits for consensus, and a fence does not wait for it until it is overdue.
 So a device that answers delays nothing. All this only postpones fences, and the peer need not agree on it.
+
+A silent level is skipped and its agent is killed, which cannot take back a command that the agent has sent.
+The level keeps its turn only if its queries fail at once while another level answers. It is used again when
+it has answered for one lease, or reports the peer as off. A device that is much slower than in its last test
+also counts as silent, which delays the failover.
 """
 
 from __future__ import annotations

@@ -1,7 +1,10 @@
 """Unfencing: a node gives itself access to storage that a fence device protects, before it runs services.
 
 The action `on` undoes a fence, so a node runs it only under two conditions. It runs no services, so nothing
-can write if the action takes effect late. And it is in a term that no cut-off partition can contradict.
+can write if the action takes effect late. And it is in a term that no cut-off partition can contradict. With
+`two_node`, its peer must therefore be a member, have left cleanly or be confirmed off.
+
+A node checks its access periodically, and whenever it joins other nodes.
 """
 
 from __future__ import annotations

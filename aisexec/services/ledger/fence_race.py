@@ -1,4 +1,12 @@
-"""Decides which of two nodes fences first, so that a partition does not power off both."""
+"""Decides which of two nodes fences first, so that a partition does not power off both.
+
+The order has two limits. A node fences only after its services have synchronised in its new ring, so its peer
+wins if that takes longer than `fence_delay`.
+
+And a node that has left cleanly or was fenced counts as off until it has rejoined, so its peer does not fence
+it. But it has quorum a few token rotations before the end of its join, or from its start with
+`wait_for_all: 0`. If the link fails in between, it fences its peer after one lease.
+"""
 
 from __future__ import annotations
 
