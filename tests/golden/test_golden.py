@@ -83,8 +83,8 @@ def test_every_verb_is_used_and_described() -> None:
     assert [name for name in VERBS if f"`{name}" not in readme] == []
 
 
-def test_every_script_is_listed_in_the_internals_page() -> None:
-    page = (Path(__file__).parents[2] / "docs" / "internals" / "totem.md").read_text()
+def test_every_script_is_listed_with_its_rule() -> None:
+    page = (Path(__file__).parent / "README.md").read_text()
     rows = page.partition("## Each rule and its script")[2].splitlines()
     cells = [row.split("|")[-2] for row in rows if row.startswith("| ")]
     named = [name for cell in cells for name in re.findall(r"`(\w+)`", cell)]
