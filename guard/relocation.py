@@ -1,4 +1,7 @@
-"""Points the stop commands of an earlier guard to this installation, whose path changes with a new Python."""
+"""Points the stop commands of an earlier guard to this installation, whose path changes with a new Python.
+
+A stop that needs the old files fails between their removal and the start of the new guard.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,9 @@ The process exits with the first result that differs from the one that the daemo
 result it tells the guard when its next test begins, and the guard counts the timeout from that time.
 
 The checks must start quickly, so this module imports nothing that loads `re`, `enum` or `typing`.
+
+After another result, the daemon counts `fall` and `rise` with one process for each test. `Unwatch` and the
+daemon's exit kill a repeating check, and a guard that has yet to upgrade itself gets none.
 """
 
 import os

@@ -1,6 +1,10 @@
 """A disk that an agent or a systemd unit mounts. The guard releases it as if it had mounted it itself.
 
 The agent or unit is called the mounter. The success of its stop shows only that one mount has gone.
+
+If the mount has gone while no guard watched, or by hand, the disk may belong to something else by now. The
+guard then kills nothing, and only waits for the disk to be free. It does not examine a disk that was mounted
+outside cluster control, unless the service takes it over.
 """
 
 from __future__ import annotations

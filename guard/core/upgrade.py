@@ -1,4 +1,13 @@
-"""Decides when the guard executes a newer build of itself."""
+"""Decides when the guard executes a newer build of itself.
+
+A restarted daemon sends `Upgrade` with a checksum of the installed guard. A guard of another build has the
+new program read its state, and stays if that fails. Once no resource is changing and enough of the lease is
+left, it executes the new program, which keeps the pid, the children and the descriptors. The parent does the
+same.
+
+The requests and the record must stay readable for later releases. Raise `SNAPSHOT_FORMAT` if an earlier guard
+could misread the state, so that it refuses a downgrade.
+"""
 
 from __future__ import annotations
 

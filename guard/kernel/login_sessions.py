@@ -2,6 +2,9 @@
 
 With pam_systemd, `su` and `runuser -l` move to a new scope unit before they start their command. Nothing
 announces whose session that is. A list of the sessions costs less than a search through all servers.
+
+The processes stay in their session. Without it, logind would remove the user's runtime directory and, with
+RemoveIPC=, its shared memory.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Reads the mount table, and runs the helpers that touch file systems and devices."""
+"""Reads the mount table, and runs the helpers that touch file systems and devices.
+
+The kernel reuses mount ids. If a `mount` step's disk is unmounted and mounted again between two readings of
+the table, the guard takes the new mount for its own. The first changes of each second are therefore read at
+once.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 If systemd restarts during a job, the request is repeated, which is harmless. If systemd cannot be reached at
 all, the guard runs systemctl.
+
+The open calls stay below the bus's limit, so commands can queue. A stop overtakes the queue. A queued command
+times out only if systemd has stopped answering, and the lease is checked before a start leaves the queue.
 """
 
 from __future__ import annotations

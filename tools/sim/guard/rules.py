@@ -1,4 +1,4 @@
-"""Checks the guard's rules against what the fake kernel has. docs/internals/guard.md states them.
+"""Checks the guard's rules against what the fake kernel has. guard/__init__.py states them.
 
 "guard expire" demands more than its rule: half a second after the lease, a guard that can run has killed or
 frozen every process, and removed every address.
