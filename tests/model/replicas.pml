@@ -1,5 +1,5 @@
 /*
- * A model of the record of replicas (docs/internals/replicas.md).
+ * A model of the record of replicas (aisexec/services/failover/amf/replica/__init__.py).
  *
  * One ring acts at a time, and the other nodes are off, as the ledger ensures. Two nodes have quorum alone, and
  * three need a majority. A disk may take any time to store a version, and a node may lose power at any step. The
@@ -8,6 +8,9 @@
  * As in the manual, a running standby has the primary's writes, and a primary may outrun one that it has just
  * lost until the record has changed. A demoted primary receives nothing until it has become a standby. A replica
  * accepts writes from the beginning of its promote action, but those of a failed action are not promised.
+ *
+ * The model leaves out partitions, lost and bad disks, forced promotions, PAF's refusal, and the choice among
+ * current replicas.
  *
  * Options:  -DN=2 or 3
  *           -DLOSSES=n (the number of power losses), -DCHOICES=n (the number of times that a primary is chosen)

@@ -5,6 +5,9 @@ wait for a separate lease and `fence_delay` serve no purpose. The report is no p
 outside a term, and the node may boot right after it. A term fences the node as it fences any other.
 
 In a pair, `SilentDevices` runs the query, because it also has to know whether the devices answer at all.
+
+No device is asked if a member has no ledger, if a missing node is in maintenance, or if most members are
+missing.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The stages through which the ledger goes in one ring. See docs/internals/ledger.md."""
+"""The stages through which the ledger goes in one ring."""
 
 from __future__ import annotations
 

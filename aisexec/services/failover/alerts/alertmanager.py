@@ -1,4 +1,8 @@
-"""Translates events into the alerts of Prometheus Alertmanager, which fire until they are resolved."""
+"""Translates events into the alerts of Prometheus Alertmanager, which fire until they are resolved.
+
+A problem's end lies years ahead, so that it stays open while the whole cluster is down. The history does not
+survive a restart of the cluster, so a subject's first good state goes to Alertmanager as a recovery.
+"""
 
 from __future__ import annotations
 

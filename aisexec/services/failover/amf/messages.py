@@ -3,6 +3,9 @@
 Units, instances and components are named by their position in amf.conf, so a message is meaningful only to
 nodes with the same configuration digest. A `ring` field holds the sequence number of the ring in which the
 message was created; receivers ignore the message in any other ring.
+
+Reasons and notes are text for display, and can quote any output. Decisions therefore read only other fields,
+such as a `TroubleCause`.
 """
 
 from __future__ import annotations
@@ -106,8 +109,7 @@ class NodeIdle(NamedTuple):
 
 
 class ShutdownAnnounced(NamedTuple):
-    """The sender is shutting down, whether or not it runs services. It sends this again if anything changes.
-    """
+    """The sender is shutting down, whether or not it runs services. It sends this again after a change."""
 
     ring: int
     takes_quorum: bool

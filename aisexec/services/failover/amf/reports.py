@@ -2,6 +2,10 @@
 
 A reload makes all nodes drop the messages in flight, because those carry the digest of the old amf.conf. A
 new ring can bring members, or a table, that have missed earlier reports. `Reports` repairs both losses.
+
+Some messages do not go through `Reports`. The sender derives `Go`, the releases and checksums again from the
+new table, a timer repeats messages such as `EnterPhase` and `FailbackDue`, and a client is told to repeat its
+`AdminCommand` or `SetAttribute`.
 """
 
 from __future__ import annotations

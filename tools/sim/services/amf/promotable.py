@@ -2,7 +2,7 @@
 
 The inputs are the rings, the lost disks and what the guards ran. The product's record of current replicas is
 not an input. That record changes a little before or after these events, so a replica counts as current here
-only if every record must list it. See docs/internals/replicas.md.
+only if every record must list it.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 A member sends its table's checksum shortly after that has changed, with its position in the message order.
 A receiver compares it unless its own checksum has changed since that position. In that case the receiver is
 about to send its own. So the latest change is always compared, and an idle cluster sends nothing.
+
+If the checksums differ, the members log an error and report every service as failed. They stop nothing,
+because they cannot know which table is right.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ others the order of delivery decides. A reload or a new ring discards all report
 
 Two nodes must not each be first for a disk that the other needs as well. So all queues have the nodes in the
 same order, and a service claims no further disk while another node has mounted one of its disks.
+
+Two services that have each mounted a disk that the other needs, as after an edit, wait until an operator
+stops one of them.
 """
 
 from __future__ import annotations

@@ -6,6 +6,10 @@ a member has held the disk without it. docs/internals/amf.md explains why that i
 
 The node that is to start the service decides, and the table is not involved. disk_claims.py decides
 between members whose services name the same disk, and mount_units.py which mount units are disks.
+
+A node from which a reload has taken a disk is also a suspect for each disk that is added, which may be the
+same one in another spelling. The file `amf_disks` keeps such former hosts across restarts. A node with a new
+state directory knows only the former hosts that are members.
 """
 
 from __future__ import annotations

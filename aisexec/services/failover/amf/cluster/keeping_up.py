@@ -1,7 +1,10 @@
-"""Decides on a primary's node which replicas keep up, and so may be current. See docs/internals/replicas.md.
+"""Decides on a primary's node which replicas keep up, and so may be current.
 
 Each verdict needs a new answer of the writable primary. So the loss of a primary makes no replica stale,
 although its last reported position may include writes that no replica will ever get.
+
+A link that is down is no verdict, because post-demote cuts all links. It only degrades the service.
+silent_primary.py has the exception, which is a primary whose queries fail.
 """
 
 from __future__ import annotations

@@ -3,6 +3,21 @@
 That is the case after the daemon's start, after the node has lost its assignments, and at shutdown. The node
 sends `NodeIdle` or `NodeLeaving` once nothing runs. If its units keep running or cannot be stopped, it lists
 them in `NodeRunning`.
+
+Only a node's own message or the ledger's release frees the node of its assignments, its leftovers or its stop
+time. A node therefore sends such a message only after its guard has reported, and while its inventory shows
+no more than this:
+
+    NodeIdle, NodeLeaving, MismatchIdle   nothing
+    NodeRunning                           the units that it lists, and the leftovers in `LeftoverReport`
+    a sure Hello                          the units that the table shows, and those leftovers
+    ReloadApplied                         the units that the table shows, as they are configured
+    LeftoversStopped                      no leftover or unassigned unit that may be active for the instance
+    a shorter stop time, a new digest     the units that run as they are configured
+    UnitFailed, AssignmentDone of a stop  none of the unit's steps, no boot stray and no inherited orphan
+
+If the guard fails to stop everything, the node lists the remaining units in a `NodeRunning` with `is_stuck`.
+The table counts them as possibly active, and marks the node as failed until its `NodeIdle`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
 """The note that a daemon leaves with its guard, from which the next daemon learns each step's resource.
 
 leftover_tracker.py explains which steps are "old". The note also has the open switchovers of replicas.
+
+The note is in /run. It is written before a step starts, and removed if that write fails, so it is never
+behind the guard, as a file on a full disk could be. The next daemon uses it only if a guard of its own
+release is still busy, or has exited and left something in its record.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Decides which replicas are stale while the local primary runs, but its queries fail.
 
 A crash also fails the queries and cuts the links. So the verdict needs a check of the primary that has
-passed after a replica's limit had expired. See docs/internals/replicas.md.
+passed after a replica's limit had expired.
 """
 
 from __future__ import annotations

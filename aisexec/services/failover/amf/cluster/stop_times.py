@@ -1,4 +1,12 @@
-"""How long the services of a node may take to stop after its lease has expired."""
+"""How long the services of a node may take to stop after its lease has expired.
+
+The others use the longer of the node's announced time and their own estimate. They release a single service
+after its own, shorter time only if the node has announced the digest of the times in their amf.conf. A node
+whose times change announces no digest and keeps the longer time, until its guard has reported and no leftover
+runs.
+
+Stop times are not part of the ledger's charter, so that a node can start a new service while its peer is off.
+"""
 
 from __future__ import annotations
 

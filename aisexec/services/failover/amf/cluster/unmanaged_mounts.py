@@ -6,6 +6,9 @@ fenced or is confirmed off. A watchdog does not count, because an idle node goes
 
 A node reports a disk as mounted before it starts the step. It goes ahead if no other node has the disk when
 that report is delivered, and otherwise withdraws it. The table is not involved.
+
+Beside a member of release 1.13.0, nothing is reported. A node then presumes that every node which it has seen
+active still has the required disks.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 To the guard, it is an ordinary command. An expired lease therefore ends the unit as it ends a running one,
 and the stop times for which other nodes wait do not change.
+
+The guard keeps the step under a key that matches no definition, so a restarted daemon inherits the step and
+continues the stop.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The queue holds callers, and no commands. A caller decides again when its turn comes, so nothing that a stop,
 a reload or an expired lease has made unwanted can reach the guard.
+
+A step's start, a periodic check and an agent's urgent probe each need a slot. Stops, role changes,
+notifications, node checks, re-adoptions and the adding of addresses need none.
 """
 
 from __future__ import annotations

@@ -1,4 +1,14 @@
-"""The driver that promotes and demotes a replica, and announces each operation to the other copies."""
+"""The driver that promotes and demotes a replica, and announces each operation to the other copies.
+
+A daemon that restarts while a change is deferred *inherits* the primary, and does not know its old
+parameters. Only the guard's stop command has them, and all other actions get the new ones. A probe therefore
+precedes pre-demote. Unless it finds a promoted resource, `demote` is skipped, and post-demote follows the
+stop.
+
+A `prepare` command may wait for the primary, so nothing else may wait for it, and it is not queued with the
+agent's actions. Unlike `start`, it is cancelled when the replica is no longer wanted, when its step changes,
+and when the primary that it was told of has lost that role.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Keeps the notifications that a local replica is owed once its primary has ended."""
+"""Keeps the notifications that a local replica is owed once its primary has ended.
+
+They are a persistent attribute that only this node reads. It does not depend on the replica's view, because a
+notification that has failed may have connected the replica all the same.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 One query runs at a time. The guard runs it under a name of its own and without a lease, so it neither waits
 for an agent's action nor delays one. Its failure only makes the position unknown.
+
+A query uses the agent's client, socket and password, which it passes in the environment. On a real node, the
+guard keeps one client running for all queries (aisexec/host/kept_clients.py).
 """
 
 from __future__ import annotations

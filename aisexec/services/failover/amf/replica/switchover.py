@@ -2,7 +2,17 @@
 
 The successor drops the old primary from the record just before its promote action, because that action may
 accept writes. Only its node can know that the action has failed or has not begun, and may then restore the
-record. That knowledge outlasts the daemon, but no reboot. See docs/internals/replicas.md.
+record. That knowledge outlasts the daemon, but no reboot.
+
+1. The successor sends pre-promote in a task of its own. Until that ends, the record stays as it is.
+2. It records itself as the primary, as in a failover, and remembers which nodes were current.
+3. If `promote` succeeds, it forgets them. Otherwise its unit fails.
+4. Once its replica is demoted or stopped, it makes those nodes contenders, and then current.
+
+PAF checks its target only in the first attempt. After its refusal, step 4 therefore makes the old primary the
+only current replica, even if its node is absent. A power loss could hide a refusal, so under PAF the versions
+of step 2 are *tentative*: they list no replica as current. The successor then counts as current only while it
+reports a role, which a reboot ends.
 """
 
 from __future__ import annotations

@@ -1,7 +1,17 @@
 """The inventory: one record for each step that may run on this node, whoever has started it.
 
 Only this module changes a record. A unit's runner acts on the records that it owns, and sweeper.py on all
-others. docs/internals/amf.md explains the two tables.
+others.
+
+A step counts as running from the decision to start it. The record's `Origin` decides when it is stopped:
+
+    started, proxied    when it is unassigned or has failed; a started step also when it is changed or removed
+    inherited, orphan   as soon as maintenance allows
+    boot stray          at once; if that fails, it is reported as active, and its unit may take it over
+    early stray         as soon as maintenance allows
+    late stray          when its service is to start on this node
+
+Early and late strays appear only in `StrayReport`, so they cannot move a service.
 """
 
 from __future__ import annotations

@@ -1,6 +1,13 @@
 """Matches the steps of amf.conf with what may still run on any node.
 
 cluster/leftover_tracker.py supplies the data.
+
+A step waits for another service's leftover with the same key, unless several services can share that
+resource. A step that is active on one node only also waits for its own service's orphans. A new step waits
+for every leftover that could be the same resource under another definition.
+
+Keys say nothing about CSIs, so a leftover of an SA-aware unit holds back every added instance. That wait is
+in the table (`Table.awaited_leftovers`).
 """
 
 from __future__ import annotations

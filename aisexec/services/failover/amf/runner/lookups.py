@@ -1,6 +1,8 @@
 """Finds the exclusive disks and virtual IPs that this node has although none of its steps has set them up.
 
 A lookup reads the kernel's tables. Unlike the probes of prober.py it starts no process, and answers at once.
+
+A disk is never a boot stray, and only an early stray is unmounted. An address is always a late stray.
 """
 
 from __future__ import annotations

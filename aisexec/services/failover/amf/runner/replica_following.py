@@ -1,6 +1,9 @@
 """Keeps a replica running until its primary is demoted, in the stops that change no assignment.
 
 These are a restart, a changed step and the removal of the service. table/demotions.py orders all others.
+
+The wait ends if the stop of the primary or of a dependent fails, if the primary's node enters maintenance or
+is released, or if the replica's own lease expires.
 """
 
 from __future__ import annotations

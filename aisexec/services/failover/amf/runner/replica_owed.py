@@ -3,7 +3,7 @@
 Agents end the replication in post-demote, and MariaDB's resets the relay log. So that notification has to
 precede a promotion, and must not reach a replica whose primary may still write, or that has not applied all
 that it can get. A lost node sends no notification, and a restarting daemon misses those that are sent. Each
-node therefore compares what its replica is owed with the table. See docs/internals/replicas.md.
+node therefore compares what its replica is owed with the table.
 """
 
 from __future__ import annotations

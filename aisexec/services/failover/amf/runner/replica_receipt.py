@@ -1,7 +1,9 @@
 """The end of a demotion: the primary publishes its last position, and waits until its replicas have that.
 
 The wait is part of the demotion, so the server keeps running, the replicas stop only afterwards, and the node
-may still make a replica stale. See docs/internals/replicas.md.
+may still make a replica stale.
+
+The wait ends at once if the node has to stop everything, so it needs no share of the lease.
 """
 
 from __future__ import annotations

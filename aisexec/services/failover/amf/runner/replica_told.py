@@ -2,6 +2,10 @@
 
 Agents connect a replica to a new primary in the notify action after the promotion. That action is no task of
 the unit, so a stop or a promotion never waits for a back-off.
+
+The notification does not wait for the primary to confirm its assignment, because a later step of the primary
+may need a replica. Any action but a monitor has the guard kill a repetition. The first attempt is never
+interrupted, because it precedes the notification of a demotion, for which the primary waits.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Derives a unit's `TroubleReport`: the problems that its assignments in the table do not show."""
+"""Derives a unit's `TroubleReport`: the problems that its assignments in the table do not show.
+
+An assignment says only what a unit once confirmed, so this module compares it with the guard's reports.
+Placement never reads the result.
+"""
 
 from __future__ import annotations
 

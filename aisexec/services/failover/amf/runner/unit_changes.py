@@ -1,4 +1,9 @@
-"""Brings a running unit to its definition in a new amf.conf, and restarts only the steps that need it."""
+"""Brings a running unit to its definition in a new amf.conf, and restarts only the steps that need it.
+
+A running step keeps the name that the guard knows, also when its node is renamed or its service gains or
+loses a second program. Addresses are numbered by position, so they are matched by value, and a new one whose
+name is taken gets an unused one. Only the node and its guard use these names.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,13 @@
-"""Finds the replica record that belongs to a service's data. See docs/internals/replicas.md.
+"""Finds the replica record that belongs to a service's data.
 
 A record keeps the name under which it was created. A second attribute describes the data that it is about.
+
+If the match is unclear, the service gets a record in which no replica is current. The unused records that it
+may have continued are *retired*: they match no service again, but they make a later service of that agent
+unclear. A rollback of amf.conf therefore finds no outdated record.
+
+A record of release 1.6.0 has no description, and is found by the service's name. admin/replica_edits.py
+refuses a rename while an absent node may still have such a record.
 """
 
 from __future__ import annotations

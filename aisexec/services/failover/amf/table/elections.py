@@ -1,7 +1,9 @@
-"""Chooses MariaDB's primary: the current replica that has received the most. See docs/internals/replicas.md.
+"""Chooses MariaDB's primary: the current replica that has received the most.
 
 A semi-synchronous primary acknowledges a write once any one replica has received it, and a restart discards
 what that replica has not applied. So the choice waits while a write may be on a server that it cannot use.
+
+Only current replicas are chosen, so the election does not affect the rules of the record, or their model.
 """
 
 from __future__ import annotations

@@ -1,7 +1,17 @@
 """The position at which a demoted primary has ended, and whether a replica has applied all that it can get.
 
 The primary's node publishes that position as a persistent cluster attribute, so a shutdown does not look like
-a loss. See docs/internals/replicas.md.
+a loss.
+
+Each candidate is compared with the attribute. The record alone would not do: the version that drops a replica
+can be lost with the primary's node, and a replica with an unknown position is not dropped.
+
+A failed query or a restart of the daemon can leave the attribute unset. While the demoted server runs, its
+final report stands in. Without that report only the old primary can be promoted, so a move goes back. Once
+that server has stopped, the demotion counts as a loss.
+
+Until a replica `has_applied_all`, it gets no post-demote, even if it is not the successor. With parallel
+workers, MariaDB's agent would reset a relay log that is not applied.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The positions that the members have reported for their replicas. See docs/internals/replicas.md.
+"""The positions that the members have reported for their replicas.
 
 A position is *final* if its query began after the last primary had ended. The table counts those ends in
 rounds, and each report names the round in which its query began.

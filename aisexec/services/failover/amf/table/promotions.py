@@ -1,7 +1,11 @@
 """The latest promotions of a service, and which of them each replica was told of.
 
 Each node publishes the `ReplicaView` of its replica as a persistent cluster attribute, so the view outlasts a
-restart of any daemon. See docs/internals/replicas.md.
+restart of any daemon.
+
+A notification can be missed or can fail, so the nodes compare these views instead of relying on events. The
+primary's node makes a replica current only once it was told. A node without a view counts as told, which
+covers the agents without a `notify` action.
 """
 
 from __future__ import annotations

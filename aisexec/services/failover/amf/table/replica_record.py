@@ -1,4 +1,4 @@
-"""The record of which replicas of a service have its current data. See docs/internals/replicas.md.
+"""The record of which replicas of a service have its current data.
 
 The record is a persistent cluster attribute, so it is replicated, merged and stored like the attributes that
 OCF agents set. The attribute's timestamp serves as the record's version.

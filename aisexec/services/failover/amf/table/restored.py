@@ -1,7 +1,10 @@
 """Decides which persistent attributes a node has after the restore of a backup.
 
 Replica records and the attributes of replicas' agents say whose data was current when the backup was made. A
-primary may have written since, so they are never restored. See docs/internals/replicas.md.
+primary may have written since, so they are never restored.
+
+The agent's own comparison could not replace a lost record: `pgsql` compares only the replicas that have
+started so far, and ignores their timelines.
 """
 
 from __future__ import annotations

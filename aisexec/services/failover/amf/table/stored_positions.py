@@ -1,7 +1,13 @@
 """What the cluster stores about replicas' positions, for the choice of MariaDB's primary.
 
 Both kinds are persistent cluster attributes that are named after the service's record, so they follow its
-data as the record does. cluster/stored_positions.py writes them. See docs/internals/replicas.md.
+data as the record does. cluster/stored_positions.py writes them.
+
+    aisexec-stale-NODEID-RECORD      stands in for a stale replica that gives no answer
+    aisexec-followed-NODEID-RECORD   names a run of the server; another run may have discarded a relay log
+
+The lower bound of a stale position is no more than the primary has, so that the unacknowledged writes of a
+lost primary block nothing. The upper bound applies only while the last primary cannot be compared.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
 """Returns a service to its old primary if the promotion of the successor fails or is given up.
 
 A switchover lasts from the clean demotion of a primary to the next successful promotion. Each member reports
-its part in it, as replica/switchover.py keeps it. See docs/internals/replicas.md.
+its part in it, as replica/switchover.py keeps it.
+
+The roles only adjust the scores. None of them can make a stale replica current.
 """
 
 from __future__ import annotations

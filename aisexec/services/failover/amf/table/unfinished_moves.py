@@ -1,7 +1,7 @@
 """Returns a service to its demoted primary if the successor does not get the last writes in time.
 
 The demoted primary keeps its assignment for that purpose, even if a standby has locked its node. Going back
-removes that lock. See docs/internals/replicas.md.
+removes that lock.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 The services move as for `aisctl node standby`, which requires a working cluster. If the handover cannot
 continue, the node stops its remaining services itself, and `NodeLeaving` releases them all at once.
+
+`NodeStopping` is an obstacle for the node's units, as a lock of the node is, but nothing is stored.
+`NodeLeaving` holds until its node is in an open term again, so a daemon whose message has been delivered may
+exit during a synchronisation.
 """
 
 from __future__ import annotations
