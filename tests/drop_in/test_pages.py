@@ -121,11 +121,6 @@ def test_status_commands(site: Site) -> None:
     page.type("aisctl queue list", "alpha")
     page.end()
 
-    page = Page("quorum", site)
-    page.type("corosync-quorumtool", "alpha", see="Expected votes:   3")
-    page.type_with("corosync-quorumtool --what-if", "alpha", {"node2": "beta"})
-    page.end()
-
 
 def test_monitoring(site: Site) -> None:
     page = Page("monitoring", site)
@@ -134,7 +129,9 @@ def test_monitoring(site: Site) -> None:
     page.skip("ssh -L", "needs a browser: tests/cluster/test_page.py")
     page.end()
 
-    page = Page("partitions", site)
+    page = Page("quorum", site)
+    page.type("corosync-quorumtool", "alpha", see="Expected votes:   3")
+    page.type_with("corosync-quorumtool --what-if", "alpha", {"node2": "beta"})
     page.type("journalctl -u corosync", "alpha", see="primary component")
     page.type("aisexec-exporter report", "alpha")
     page.end()

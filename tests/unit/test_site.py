@@ -34,7 +34,7 @@ SEARCHES = {
     "two_node": "operating/quorum",
     "confirm-off": "operating/fencing",
     "STONITH": "operating/fencing",
-    "split brain": "operating/partitions",
+    "split brain": "operating/quorum",
     "maintenance mode": "operating/maintenance",
     "add a node": "operating/changing-the-configuration",
     "rolling upgrade": "operating/upgrading",

@@ -77,8 +77,7 @@ class DeviceTests:
             self._restart()
 
     def make_due(self, requested: Set[int] = frozenset()) -> None:
-        """Test soon. The devices of the `requested` nodes are tested even if another node would fence them.
-        """
+        """Test soon. The `requested` nodes' devices are tested even if another node would fence them."""
         self._due.clear()
         self._requested |= requested
         self._restart()

@@ -60,7 +60,7 @@ def _users_of_packages(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("block", CONFIGURATIONS, ids=str)
 def test_example_is_valid_without_warnings(block: Block, tmp_path: Path) -> None:
     text = block.text if kind(block) == "corosync.conf" else ""
-    if "without-a-nodelist" not in str(block):
+    if "bindnetaddr" not in block.text:  # That example runs without a nodelist.
         text = "".join(part for name, part in EVERYWHERE.items() if f"{name} {{" not in text) + text
     if "node: beta" in text and "node: gamma" not in text:  # The fence devices are those of two servers.
         text = re.sub(r"node \{\nnodeid: 3\n.*?\}\n", "", text, flags=re.S)

@@ -1,6 +1,12 @@
 """The votequorum service: each node multicasts its votes, and all nodes count them identically.
 
-See votequorum(5) and docs/protocol/totem.md 13.5.
+See votequorum(5) and docs/protocol/totem.md 13.5. These details differ from corosync 3.1.7:
+
+* It drops and logs malformed messages, which would stop corosync. <!-- promise: quorum-malformed-messages -->
+* If the send queue is full, it sends its message later instead of losing it.
+  <!-- promise: quorum-full-queue -->
+* With `allow_downscale`, a leaving node waits up to a second for the others to learn of its departure.
+  <!-- promise: quorum-downscale -->
 """
 
 from __future__ import annotations
