@@ -1,4 +1,4 @@
-"""Generates the tables of docs/reference/commands.md: python -m docs.generate.commands"""
+"""Generates the table of docs/reference/commands.md: python -m docs.generate.commands"""
 
 from __future__ import annotations
 
@@ -7,18 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from aisexec_tools.aisctl.manual import commands
 from aisexec_tools.monitoring.exporter.document import page_with
 
 DOCS: Final = Path(__file__).parents[1]
 PAGE: Final = DOCS / "reference" / "commands.md"
-
-
-def aisctl() -> Iterator[str]:
-    """Yield the table of aisctl's commands, from their help."""
-    yield from ("| Command | Purpose |", "|---|---|")
-    for context in commands():
-        yield f"| `{context.command_path}` | {context.command.get_short_help_str(limit=200)} |"
 
 
 def programs() -> Iterator[str]:
@@ -32,8 +24,8 @@ def programs() -> Iterator[str]:
 
 
 def updated(text: str) -> str:
-    """Return the page with current tables."""
-    return page_with(page_with(text, "aisctl", aisctl()), "programs", programs())
+    """Return the page with a current table."""
+    return page_with(text, "programs", programs())
 
 
 if __name__ == "__main__":

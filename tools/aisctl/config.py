@@ -1,4 +1,4 @@
-"""`aisctl config check`, `diff`, `apply` and `rollback`."""
+"""`aisctl config show`, `check`, `diff`, `apply` and `rollback`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from aisexec.checking import read_configuration
 from aisexec.config.edits import edited_files
 from aisexec.config.explain import failure_report
 from aisexec.config.limits import FILE_SIZE_MAX
-from aisexec.config.load import as_text, file_paths
+from aisexec.config.load import as_bytes, as_text, file_paths
 from aisexec.config.paths import config_path
 from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF, FILE_NAMES
 from aisexec.services.configuration.distribution.messages import State
@@ -28,9 +28,13 @@ from aisexec_tools.aisctl.changing import (
 )
 from aisexec_tools.aisctl.files_client import Files
 from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.aisctl.redaction import Redactor
 from libais import errors
 
 FILE: Final = click.Path(dir_okay=False, allow_dash=True)
+
+REDACTED: Final = "# Printed by `aisctl config show`, with secrets hidden. This text cannot be applied."
+"""Marks a text that would replace passwords and arguments with asterisks on all nodes."""
 
 allow_missing_option = click.option(
     "--allow-missing",
@@ -58,6 +62,11 @@ def read_files(paths: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
         if len(data) > FILE_SIZE_MAX:
             raise CommandError(
                 f"{path} has more than {FILE_SIZE_MAX} bytes, the limit for a configuration file"
+            )
+        if REDACTED in as_text(data):
+            raise CommandError(
+                f"{path} is the output of `aisctl config show`, which hides passwords and arguments\n"
+                "Edit a copy of the installed file instead."
             )
         name = name_of(path, as_text(data))
         if name in texts:
@@ -96,6 +105,56 @@ def _report_valid(
     loaded, _, config = read_configuration(main_file, replaced=texts)
     notes = failure_report(loaded, config).splitlines() if config else []
     output.result({**document, "notes": notes}, "\n".join([text, *notes]))
+
+
+def _without_secrets(name: str, text: str | None) -> str | None:
+    if (data := as_bytes(text)) is None:
+        return None
+    if name == AMF_CONF:
+        return f"{REDACTED}\n{Redactor().amf_conf(data)}"
+    lines = Redactor().corosync_conf(data).strip().split("\n")
+    return "".join(f"{line}\n" for line in (REDACTED, *lines) if line.strip() != "#")
+
+
+@click.command()
+@click.argument("name", required=False, type=click.Choice(FILE_NAMES))
+@output.json_option
+def show(name: str | None) -> None:
+    """Print corosync.conf and amf.conf, or one of them, as this node's daemon has loaded them.
+
+    This needs root. As in `aisctl report`, comments are left out, and passwords, URLs and most arguments of
+    commands and agents are hidden. To change the configuration, edit a copy of the installed file instead.
+
+    A key that takes effect only at a restart is shown with its new value once the file has been reloaded.
+    Values that were set with corosync-cmapctl are not shown.
+    """
+    try:
+        with Files(retry_for=0.0) as files:
+            state, in_use = files.state(), files.in_use()
+    except errors.LibraryError:
+        raise CommandError(
+            "the daemon is not running on this node, so no configuration is in force\n"
+            f"It will load {config_path()} when it starts. `aisctl config check` checks the installed files.",
+            output.UNAVAILABLE,
+        ) from None
+    paths = file_paths(state.path)
+    loaded = {one: text for one, text in state.files if name in (None, one)}
+    if AMF_CONF in loaded and not in_use.uses_amf_conf:
+        raise CommandError(
+            f"this node's {paths[AMF_CONF]} is not in force, because the cluster uses other definitions\n"
+            "`aisctl status` says which nodes have them; run this command there. For this node's"
+            f" {COROSYNC_CONF}, run `aisctl config show {COROSYNC_CONF}`."
+        )
+    edited = edited_files(state.path, dict(state.files), None)
+    for path in (paths[one] for one in loaded if paths[one] in edited):
+        output.warn(f"{path} has changed since the daemon loaded it. `aisctl config diff` shows how.")
+    texts = {one: _without_secrets(one, text) for one, text in loaded.items()}
+    parts = (
+        f"# {paths[one]}\n{text}" if text else f"# The daemon has loaded no {one}.\n"
+        for one, text in texts.items()
+    )
+    document = [{"name": one, "path": paths[one], "text": text} for one, text in texts.items()]
+    output.result({"files": document}, "\n".join(parts).rstrip())
 
 
 @click.command()

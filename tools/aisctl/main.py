@@ -25,7 +25,8 @@ if TYPE_CHECKING:
 COMMANDS: Final[Mapping[str, tuple[str, str]]] = {
     "status": ("status:status", "Show the health of the cluster, its nodes and its services."),
     "init": ("init:init", "Write corosync.conf and a key for a new cluster."),
-    "config": ("", "Check, apply, roll back and import the configuration."),
+    "config": ("", "Show, check, apply, roll back and import the configuration."),
+    "config show": ("config:show", "Print the configuration in force, without secrets."),
     "config check": ("config:check", "Check a configuration file."),
     "config diff": ("config:diff", "Show what a file would change."),
     "config apply": ("config:apply", "Install a file on all nodes."),
@@ -144,6 +145,16 @@ class LazyGroup(click.Group):
             self._on_imported()
         return command
 
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if args[0] not in self.list_commands(ctx) and not ctx.resilient_parsing:
+            from aisexec_tools.aisctl.suggestions import for_command
+
+            suggestion = for_command(self._prefix.strip(), args, COMMANDS)
+            ctx.fail(f"No such command {args[0]!r}. {suggestion}".rstrip())
+        return super().resolve_command(ctx, args)
+
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         with formatter.section("Commands"):
             formatter.write_dl([(name, COMMANDS[self._prefix + name][1]) for name in self.list_commands(ctx)])
@@ -204,8 +215,13 @@ def _as_command_error(error: Exception) -> CommandError | None:
             return error
         case click.ClickException():
             context = getattr(error, "ctx", None)
-            hint = f"See `{context.command_path if context else 'aisctl'} --help`."
-            return CommandError(f"{error.format_message()}\n{hint}", output.USAGE)
+            path, text = context.command_path if context else "aisctl", error.format_message()
+            if isinstance(error, click.NoSuchOption):
+                from aisexec_tools.aisctl.suggestions import for_option
+
+                if suggestion := for_option(path.removeprefix("aisctl"), error.option_name):
+                    text = f"No such option {error.option_name!r}. {suggestion}"
+            return CommandError(f"{text}\nSee `{path} --help`.", output.USAGE)
         case HealthUnavailable():
             statuses = {errors.TryAgainError: output.TEMPORARY, errors.AccessError: output.FORBIDDEN}
             found = (status for cause, status in statuses.items() if isinstance(error.__context__, cause))

@@ -20,4 +20,4 @@ def print_locks(locks: lck.Handle) -> None:
         since = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(taken.since))
         mode = taken.mode.name.lower()
         rows.append((shown(taken.name), mode, str(taken.node), str(taken.pid), state_of(taken), since))
-    print_table(("lock", "mode", "node", "pid", "state", "since"), rows)
+    print_table(("lock", "mode", "node", "pid", "state", "since"), rows, "There are no locks.")

@@ -30,7 +30,8 @@ def list_queues(messages: msg.Handle) -> None:
         counts = (str(area.messages) if area.size or area.messages else "-" for area in queue.status.areas)
         age = "" if queue.oldest is None else f"{max(0.0, now - queue.oldest):.0f} s"
         rows.append((shown(queue.name), *reader, *counts, age))
-    print_table(("queue", "node", "pid", *map(str, range(msg.PRIORITIES)), "oldest"), rows)
+    head = ("queue", "node", "pid", *map(str, range(msg.PRIORITIES)), "oldest")
+    print_table(head, rows, "There are no queues.")
 
 
 def list_groups(messages: msg.Handle) -> None:
@@ -83,4 +84,6 @@ def show(messages: msg.Handle, name: str) -> None:
             )
         )
     holding = ("held by", "for") if held else ()
-    print_table(("priority", "sent", "node", "sender", "bytes", *holding, "data"), rows)
+    print_table(
+        ("priority", "sent", "node", "sender", "bytes", *holding, "data"), rows, "The queue is empty."
+    )

@@ -256,7 +256,7 @@ def show(found: list[Item], name: str, section: str | None) -> None:
             )
             for part in item.parts
         ]
-        print_table((HEADS[item.kind], "bytes", "changed", "data"), rows)
+        print_table((HEADS[item.kind], "bytes", "changed", "data"), rows, f"The {item.kind} is empty.")
 
 
 def summary(found: list[Item]) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Container, Iterable, Sequence
 from itertools import repeat
 
@@ -56,9 +57,11 @@ def aligned_columns(
     return list(map(str.rstrip, map("  ".join, zip(*padded, strict=True))))
 
 
-def print_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
-    """Print a table with aligned columns, or nothing if there are no rows."""
+def print_table(head: Sequence[str], rows: Sequence[Sequence[str]], if_empty: str = "") -> None:
+    """Print a table with aligned columns. Without rows, a terminal gets `if_empty`, and a script nothing."""
     if rows:
         columns = zip(head, *rows, strict=True)
         escaped = [one if "".join(one).isprintable() else list(map(cell, one)) for one in columns]
         print("\n".join(aligned_columns(escaped)))
+    elif if_empty and sys.stdout.isatty():
+        print(if_empty)

@@ -119,7 +119,7 @@ CHANGE_NOTHING = (
     "status", "config check", "config diff", "config import", "service list", "service show", "service why",
     "service history", "node list", "node what-if", "alert test", "lock list", "queue list", "queue show",
     "kv status", "kv get", "kv list", "kv watch", "kv lease list", "state status", "state list", "state show",
-    "rehearse", "report", "completion",
+    "config show", "rehearse", "report", "completion",
 )  # fmt: skip
 
 
