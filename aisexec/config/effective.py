@@ -165,5 +165,7 @@ def _system(root: Values, machine: Machine, problems: Problems) -> System:
 def _in_order(found: list[Problem], main_file: str) -> list[Problem]:
     wrong = {problem.where for problem in found if not problem.warning and problem.where.line}
     # Drop warnings for lines that already have an error.
-    unique = [each for each in dict.fromkeys(found) if not each.warning or each.where not in wrong]
+    unique = [
+        each for each in dict.fromkeys(found) if not each.warning or each.is_cause or each.where not in wrong
+    ]
     return sorted(unique, key=lambda p: (p.where.file != main_file, p.where.file, p.where.line))

@@ -43,6 +43,8 @@ class Problem:
     """The key by which `--allow-missing` keeps the start checks from reporting the same problem."""
     hazard: Hazard | None = None
     """Set for a warning that refuses a change of its service; see types/hazards.py."""
+    is_cause: bool = False
+    """True for a warning that explains the errors of its line, and so is shown beside them."""
 
     def finding(self) -> Finding:
         """Return the problem as a node reports it."""
@@ -72,6 +74,10 @@ class Problems:
 
     def warning(self, where: Where, what: str, write: str = "") -> None:
         self.found.append(Problem(where, what, write, warning=True))
+
+    def cause(self, where: Where, what: str, write: str) -> None:
+        """Warn of a mistake that is also the likely cause of any error in its line."""
+        self.found.append(Problem(where, what, write, warning=True, is_cause=True))
 
     def objection(self, where: Where, what: str, write: str, *, is_missing: bool = False) -> None:
         """Report a fact about this machine that keeps a service from working, but not the daemon."""

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Final, TypedDict
 
+from aisexec.config.amf.durations import warn_of_milliseconds
 from aisexec.config.amf.grammar import Item
 from aisexec.config.machine import Machine
 from aisexec.config.model import Node as ListedNode
@@ -172,6 +173,8 @@ class Builder:
             what = f"{item.key}: {item.value!r} is not a duration"
             self.problems.error(item.where, what, "write 500ms, 5s or 2min")
             return None
+        if not found[2] and unit == "s":
+            warn_of_milliseconds(item, float(found[1]), self.problems)
         return float(found[1]) * _SECONDS[found[2] or unit]
 
     def number(self, item: Item, least: int = 0) -> int | None:

@@ -5,18 +5,15 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from aisexec.config.amf.grammar import Item
+from aisexec.config.amf.grammar import FIND_ACTIONS, QUOTED, Item
 from aisexec.config.problems import Problems
 from aisexec.config.stray_text import hidden
 
-_QUOTED: Final = re.compile(r""""(?:\\.|[^"\\])*"|'[^']*'|\\.""")
 _DASHES: Final = "\u2013\u2014\u2212"
 _TYPOGRAPHIC: Final = re.compile(rf"(?:^|(?<=[\s=]))[\u2018\u201a\u201c\u201d\u201e\u00ab\u00bb{_DASHES}]")
 """Matches a typographic quote or dash at the start of a word. Elsewhere it is taken as ordinary text."""
 _OPERATOR: Final = re.compile(r"(?<!\S)(\d?(?:>>?|<)(?:&\d|/\S*)?|&>>?\S*|\|\|?|&&?)(?!\S)")
 _SEMICOLON: Final = re.compile(r";(?=\s+\S)")
-_FIND_ACTIONS: Final = frozenset({"-exec", "-execdir"})
-"""The options of find(1) whose command ends with a semicolon."""
 _SEPARATOR: Final = re.compile(r"(?:&&|\|\||;|(?<=\s)&(?=\s))\s*(?=\S)")
 _SHELLS: Final = ("sh", "bash", "dash")
 _EARLY_EXEC: Final = re.compile(r"\s*exec\s+[^\s\d<>{&;|](?:[^&;|(`]|(?<=[<>])&|&(?=>))*(&&|\|\||;)\s*\S")
@@ -50,7 +47,7 @@ def argv(item: Item, problems: Problems) -> tuple[str, ...]:
 def _paste_mistake(item: Item, words: tuple[str, ...]) -> tuple[str, str] | None:
     """Return (problem, fix) for a typographic or invisible character or a leading VAR=value, otherwise None.
     """
-    bare = _QUOTED.sub("''", item.value)
+    bare = QUOTED.sub("''", item.value)
     if found := _TYPOGRAPHIC.search(bare):
         plain = "'-'" if found[0] in _DASHES else "\" or '"
         return f"{item.key}: {found[0]} is a typographic character", f"write {plain}"
@@ -64,7 +61,7 @@ def _paste_mistake(item: Item, words: tuple[str, ...]) -> tuple[str, str] | None
 
 def _masked(command: str) -> str:
     """Return a command with its quoted text replaced by as many single quotes."""
-    return _QUOTED.sub(lambda found: "'" * len(found[0]), command)
+    return QUOTED.sub(lambda found: "'" * len(found[0]), command)
 
 
 def _by_shell(key: str, command: str) -> str:
@@ -83,8 +80,8 @@ def _by_shell(key: str, command: str) -> str:
 def _warn_of_shell(item: Item, words: tuple[str, ...], problems: Problems) -> None:
     """Warn about shell operators and variables. Many programs would silently ignore them as extra arguments.
     """
-    bare = _QUOTED.sub("''", item.value)
-    semicolon = None if _FIND_ACTIONS.intersection(words) else _SEMICOLON.search(bare)
+    bare = QUOTED.sub("''", item.value)
+    semicolon = None if FIND_ACTIONS.intersection(words) else _SEMICOLON.search(bare)
     if found := _OPERATOR.search(bare) or semicolon:
         what = (
             f"{item.key}: {found[0]} is passed to the program as an argument, because no shell runs the"

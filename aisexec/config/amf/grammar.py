@@ -19,6 +19,12 @@ _CODE = re.compile(r"""(?:[^"'#]|"[^"]*"|'[^']*'|["']|(?<!\s)#)*""")
 _HEAD = re.compile(r"(?P<word>\w+)(?:\s*=\s*|\s+|$)(?P<name>[^{}]*?)\s*")
 _ALERT_LINE = re.compile(r"alert\s*[=:]")
 """Matches an alert of one line, whose URL or command may contain braces."""
+QUOTED = re.compile(r""""(?:\\.|[^"\\])*"|'[^']*'|\\.""")
+_FOREIGN_COMMENT = re.compile(r"^(?://|/\*|;(?=.))|(?<=[\s;])(?://(?!\S)|/\*(?=\s[^*]*\*/$))")
+"""Matches the start of a comment of other formats, but not //server/share."""
+
+FIND_ACTIONS = frozenset({"-exec", "-execdir"})
+"""The options of find(1) whose command ends with a semicolon."""
 
 BLOCKS = frozenset(
     {
@@ -87,17 +93,29 @@ def code_of(line: str) -> str:
     return found[0][1:]
 
 
+def _is_head(text: str) -> bool:
+    """Return True if a line would open a block if it ended with a brace."""
+    found = _HEAD.fullmatch(text)
+    return found is not None and found["word"] in BLOCKS and not _ALERT_LINE.match(text)
+
+
 class _Parser:
     def __init__(self, root: Block, problems: Problems) -> None:
         self._open = [root]
         self._problems = problems
+        self._previous = ""
+        """The text of the previous line if that was an item."""
 
     def line(self, text: str, where: Where) -> None:
         """Parse one logical line, or the rest of a line after a brace."""
         word = text.split("=")[0].split("{")[0].split()
         if not text:
             return
-        if text.startswith("}"):
+        previous, self._previous = self._previous, ""
+        if text.split()[0] == "{" and (text == "{" or _is_head(previous)):
+            self._begin_late(previous, where)
+            self.line(text[1:].strip(), where)
+        elif text.startswith("}"):
             self._close(where)
             self.line(text[1:].strip(), where)
         elif "{" in text and word and word[0] in BLOCKS and not _ALERT_LINE.match(text):
@@ -114,6 +132,29 @@ class _Parser:
         else:
             key, _, value = text.partition("=")
             self._open[-1].items.append(Item(key.strip(), value.strip(), where))
+            self._previous = text
+            self._warn_of_other_formats(text, where)
+
+    def _warn_of_other_formats(self, text: str, where: Where) -> None:
+        """Warn of what ends a line in other formats. It is no error, because a value may contain it."""
+        bare = QUOTED.sub("''", text)
+        if found := _FOREIGN_COMMENT.search(bare):
+            what = f"{found[0]!r} does not start a comment in amf.conf, so the text after it is read too"
+            self._problems.cause(where, what, "write '#'")
+        elif bare.endswith(";") and not FIND_ACTIONS.intersection(bare.split()):
+            what = "';' does not end a line in amf.conf, so it is read as part of the last word"
+            self._problems.cause(where, what, "remove it, or put it in quotes if a program needs it")
+
+    def _begin_late(self, previous: str, where: Where) -> None:
+        """Report a brace that begins a line, and open its block so that no further errors follow."""
+        what = "'{' must be on the same line as the name of its block"
+        if _is_head(previous):
+            head = self._open[-1].items.pop()
+            self._problems.error(where, what, f"move it to the end of line {head.where.line}")
+            self._begin(previous, head.where)
+        else:
+            self._problems.error(where, what, "write it as in 'service NAME {'")
+            self._begin("service ?", where)
 
     def _begin(self, head: str, where: Where) -> None:
         found = _HEAD.fullmatch(head)

@@ -139,7 +139,7 @@ def test_pasted_text_shell_syntax_and_bad_addresses_are_reported(
         'sh -c "exec y > z $A"',
         "find / -exec rm {} ;",
         "find / -exec rm {} ; -print",
-        "x -g daemon off;",
+        "x -g 'daemon off;'",
         "sh -c 'exec 9>/lock; x && exec y'",
         "sh -c 'exec x | y && z'",
         "sh -c 'exec x \"a; b\" $(c; d)'",
@@ -199,8 +199,7 @@ def test_address_cannot_be_used_twice(tmp_path: Path) -> None:
         f"5: 192.0.2.9 is already used at {tmp_path}/amf.conf:2; give each service its own address"
     ]
     assert wrong(tmp_path, "service a {\nrun = x\naddress = 192.0.2.9/24\ncopies = 2\n}\n") == [
-        "4: copies = 2, but each copy needs its own address;"
-        " list one per copy: address = 192.0.2.9/24 ..."
+        "4: copies = 2, but each copy needs its own address; list one per copy: address = 192.0.2.9/24 ..."
     ]
 
 
@@ -290,8 +289,7 @@ def test_missing_user_directory_and_program_give_warnings(tmp_path: Path) -> Non
     assert config is not None
     message = [str(one).partition("amf.conf:")[2] for one in loaded.warnings]
     assert [one for one in message if one] == [
-        "3: warning: user: there is no user no-such on this node;"
-        " create it, with the same id on all nodes",
+        "3: warning: user: there is no user no-such on this node; create it, with the same id on all nodes",
         "4: warning: directory: there is no directory /no/such on this node; create it",
         "5: warning: check: there is no program no-such-check on this node; install it",
     ]
