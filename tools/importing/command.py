@@ -38,7 +38,11 @@ def convert(path: str) -> Result:
 
 def translate(text: str, name: str) -> Result:
     """Detect the format of the text and convert it. Raise UnreadableError if it is invalid or unknown."""
-    if not pacemaker_forms.is_xml(text) and _KEEPALIVED.search(cleaned := visible(text)):
+    cleaned = visible(text)
+    if all(line.lstrip()[:1] in ("", "#", "!") for line in cleaned.split("\n")):
+        what = "the file has only comments" if cleaned.strip() else "the file is empty"
+        raise UnreadableError(0, what, "check its name, or the command that has written it")
+    if not pacemaker_forms.is_xml(text) and _KEEPALIVED.search(cleaned):
         return import_keepalived(cleaned, name)
     return translate_cib(pacemaker_forms.read(text, name), name)
 
@@ -53,7 +57,7 @@ def print_amf(result: Result) -> None:
 def report(result: Result, *, is_complete: bool = False) -> list[str]:
     """Return the lines of the report: the findings that need attention, or all of them, and a summary."""
     lines = [str(one) for one in (result.findings if is_complete else result.remarks)]
-    lines += result.failover
+    lines += (*result.failover, *result.notes)
     if result.corosync.startswith("#"):
         lines.append("The fence settings for corosync.conf are commented out.")
     elif result.corosync:

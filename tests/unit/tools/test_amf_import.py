@@ -360,7 +360,9 @@ EXTERNAL = '<!DOCTYPE cib [<!ENTITY a SYSTEM "/etc/hostname">]>\n<cib>&a;</cib>'
         ("<html></html>", "FILE:1: <html> is not a CIB; save one: cibadmin -Q > cib.xml"),
         ("<crm_mon><resources><resource id='a'/></resources></crm_mon>", "FILE:1: <crm_mon> is not a CIB"),
         ("<status></status>", "FILE:1: <status> is not a CIB"),
-        ("", "FILE: the file is empty"),
+        ("", "FILE: the file is empty; check its name"),
+        ("\ufeff \n", "FILE: the file is empty; check its name"),
+        ("! Configuration File for keepalived\n# none\n", "FILE: the file has only comments; check its name"),
         ("hello\n", "FILE: this is not a Pacemaker or keepalived configuration; save one: cibadmin -Q"),
         ("node alpha\nprimitive\n", "FILE:2: 'primitive' is not complete"),
         ('node alpha\nprimitive a b params c="d\n', "FILE:2: no closing quotation; close the quotes"),
@@ -372,6 +374,15 @@ EXTERNAL = '<!DOCTYPE cib [<!ENTITY a SYSTEM "/etc/hostname">]>\n<cib>&a;</cib>'
 )  # fmt: skip
 def test_invalid_file_is_refused_with_its_line(run, source, message):
     assert run(source, status=1).startswith(message)
+
+
+def test_report_for_keepalived_says_how_two_nodes_fail_over_and_start_alone(tmp_path, capsys):
+    (tmp_path / "source").write_text(KEEPALIVED)
+    main(["config", "import", str(tmp_path / "source")])
+    report = capsys.readouterr().err
+    assert "'aisctl init --takeover'" in report
+    assert "split brain" in report
+    assert "'aisctl node confirm-off NODE'" in report
 
 
 def test_too_large_a_file_is_refused(run):

@@ -152,6 +152,23 @@ def case(name: str) -> Result:
     return imported((FILES / f"{name}.keepalived").read_text())
 
 
+@pytest.mark.parametrize(
+    ("entry", "outcome"),
+    [
+        ("192.0.2.9/24 preferred_lft forever dev eth1", None),
+        ("2001:db8::9/64 preferred_lft 0 -nodad dev eth1", None),
+        ("2001:db8::9/64 preferred_lft forever dev eth1", Outcome.DIFFERENT),
+        ("192.0.2.9/24 preferred_lft 60 dev eth1", Outcome.NOT_CONVERTED),
+    ],
+)
+def test_address_option_comments_a_service_out_only_if_it_is_needed(entry, outcome):
+    result = imported(instance(f"virtual_ipaddress {{\n{entry}\n}}"))
+    address = entry.split()[0]
+    assert [one.outcome for one in result.remarks if address in str(one)][:1] == [outcome] * bool(outcome)
+    lines = blocks(result).get("service web", [])
+    assert (f"address = {address} eth1" in lines) == (outcome is not Outcome.NOT_CONVERTED)
+
+
 def test_weighted_script_keeps_fall_and_rise_and_never_stops_the_address():
     assert blocks(case("weight")) == {
         **LINK,

@@ -27,6 +27,15 @@ _BOOLEANS: Final = {
     **dict.fromkeys(("", "on", "true", "yes"), True),
     **dict.fromkeys(("off", "false", "no"), False),
 }
+_ADDRESS_VALUES: Final = ("dev", "scope", "label", "brd", "broadcast", "peer", "preferred_lft")
+"""The options of an address that take a value."""
+
+_ADDRESS_DEFAULTS: Final = {
+    4: {("scope", "global"), ("scope", "0"), ("preferred_lft", "forever")},
+    6: {("scope", "global"), ("scope", "0"), ("preferred_lft", "0"), ("-nodad", "")},
+}
+"""The options that only say how the guard adds an address anyway, by IP version."""
+
 _ADDRESS_DIFFERENCES: Final = {
     "label": "the address gets no label",
     "brd": "the broadcast address is not set from the file",
@@ -221,12 +230,14 @@ def _address(entry: Statement, device: str) -> tuple[str, str]:
         return "", ""
     words = iter(entry.arguments)
     for word in words:
-        value = next(words, "") if word in ("dev", "scope", "label", "brd", "broadcast") else ""
+        value = next(words, "") if word in _ADDRESS_VALUES else ""
         if word == "dev":
             device = value
         elif word in _ADDRESS_DIFFERENCES:
             entry.differ(_ADDRESS_DIFFERENCES[word])
-        elif (word, value) != ("scope", "global"):
+        elif (word, value, address.version) == ("preferred_lft", "forever", 6):
+            entry.differ("the address is deprecated, so that programs do not choose it as their source")
+        elif (word, value) not in _ADDRESS_DEFAULTS[address.version]:
             entry.refuse(f"an address in amf.conf has no option {f'{word} {value}'.strip()[:80]!r}")
     if not DEVICE.fullmatch(device):
         entry.refuse("it has no valid network interface")

@@ -17,8 +17,15 @@ from aisexec_tools.importing.translation.draft import Draft
 INSTANCES_MAX: Final = 1000
 """The most VRRP instances in a configuration."""
 
+TWO_NODES: Final = (
+    "Two nodes fail over with a fence device or a third vote. With 'aisctl init --takeover' they need neither,"
+    " at keepalived's risk: after a network failure, both hold the addresses (split brain).",
+    "After both nodes were down, the first one to start waits for the other, even with --takeover. To let it"
+    " start alone, check that the other is off, and run 'aisctl node confirm-off NODE'.",
+)
+
 NOTES: Final = (
-    "aisexec needs quorum: two nodes fail over only with a fence device or a third vote.",
+    *TWO_NODES,
     "A service moves after the lease, and not after three missed advertisements.",
     "A tracked script must fail by its exit status, because stopping keepalived moves nothing. The import"
     " looks for that only in scripts that it can read on this machine.",

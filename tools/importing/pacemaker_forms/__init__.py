@@ -43,8 +43,6 @@ def is_xml(text: str) -> bool:
 
 def read(text: str, file: str) -> Element:
     """Recognise the form of the text and read it. Raise UnreadableError if it is invalid or unknown."""
-    if not text.strip():
-        raise UnreadableError(0, "the file is empty", "save one: cibadmin -Q > cib.xml")
     if is_xml(text):
         return read_cib(text, file)
     if _PCS.search(text):
