@@ -166,7 +166,8 @@ def _connect_text(service: str, error: OSError) -> str:
     if error.errno == errno.ECONNREFUSED:
         return (
             f"no daemon offers service {service!r} in this network namespace: "
-            "start corosync or aisexec, or run in its namespace"
+            "start corosync or aisexec, or run in its namespace. For development, start `aisexec --dev`"
+            f" and set {DIRECTORY_VARIABLE} as it prints"
         )
     if error.errno == errno.EAGAIN:
         return f"too many clients are connecting to service {service!r} just now: try again"

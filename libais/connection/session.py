@@ -53,6 +53,9 @@ from libais.limits import ANSWER_MARGIN
 RETRY_PAUSE: Final = 0.05
 """The seconds between two attempts to reach the daemon."""
 
+QUIET_WAIT: Final = 2.0
+"""The seconds for which a new connection waits for the daemon before it logs why."""
+
 LOCK_RETRY: Final = 1.0
 """The seconds for which a lock request that may not wait is repeated while the node grants no locks."""
 
@@ -333,6 +336,7 @@ class Link(Generic[H, R]):
                             if isinstance(error, NotSupportedError) and self._handle is not None:
                                 raise  # otherwise the daemon may be loading or unloading its services
                             unreachable = _as_disconnection(error)
+                            self.session.note_unreachable(unreachable)
                             if not has_begun and time.monotonic() >= end:
                                 limit.cancel()  # the margin is only for the answer of a running daemon
                                 limit.check()
@@ -402,6 +406,7 @@ class Link(Generic[H, R]):
     def _open(self) -> tuple[H, R]:
         self._handle = None
         self._handle = handle = self._connect(retry_for=0.0, waiter=self.session.waiter)
+        self.session.explains_wait_at = math.inf
         try:
             self._check_usable()  # `close` may have missed this handle
             handle.retry_for = self._retry_for
@@ -473,6 +478,8 @@ class Session:
         self.is_lazy = is_lazy
         self.has_chosen_daemon = False
         """False until the first use of a lazy connection, because a test runner starts after the imports."""
+        self.explains_wait_at: float | None = None
+        """When to log that no daemon answers.  It is infinite after that, or once a daemon has answered."""
         self._directory: str | None = None
         if not is_lazy or is_directory_selected():
             self.choose_daemon()
@@ -494,6 +501,17 @@ class Session:
         )
         self.quorum: Link[quorum.Handle, quorum.Handle] = Link(self, quorum.Handle, lambda handle: handle)
         _sessions.add(weakref.ref(self, _sessions.discard))
+
+    def note_unreachable(self, error: CsException) -> None:
+        """Log once why the first connection waits, so that the program does not seem to hang.
+
+        The wait cannot be shorter: in a container, a daemon that is about to start looks like none at all.
+        """
+        if self.explains_wait_at is None:
+            self.explains_wait_at = time.monotonic() + QUIET_WAIT
+        elif time.monotonic() >= self.explains_wait_at:
+            self.explains_wait_at = math.inf
+            log.warning("waiting for the daemon: %s", error.what.partition(": ")[2] or error.what)
 
     def choose_daemon(self) -> None:
         """Stay with the daemon that the caller would reach.  A second call has no effect."""
