@@ -7,6 +7,8 @@
 
 This file knows what is mounted here, and unmounts the required disks. cluster/unmanaged_mounts.py tells the
 members, and decides which starts wait.
+
+A stop unmounts the required disks before the members learn of it, because a 1.13.0 member would not wait.
 """
 
 from __future__ import annotations

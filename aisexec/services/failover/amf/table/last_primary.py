@@ -2,6 +2,9 @@
 
 That primary may have written alone without being able to record it, and no replica has followed it further
 than it has written.
+
+A disk that works again shows nothing of a version that it has failed to store. The choice therefore waits for
+the last primary's score, and lets it win a tie.
 """
 
 from __future__ import annotations

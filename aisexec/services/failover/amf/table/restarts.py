@@ -2,6 +2,9 @@
 
 The runner restarts the units on that service's own node, which needs no quorum. The scheduler restarts those
 on other nodes.
+
+If a merge brings a table without these marks, the restarting unit repeats its report, unless its own daemon
+has restarted in between.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 A setting's stamp is the value of `Table.admin_time` after the command that changed it. That value exceeds
 every stamp that the partition knows. A command therefore always wins over the commands that its partition
 already knew. The wall clock matters only when two partitions have changed a setting independently.
+
+While a node is absent, a command that changes nothing gets a stamp too.
 """
 
 from __future__ import annotations
