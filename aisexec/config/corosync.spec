@@ -420,7 +420,8 @@ state_dir = text(default='/var/lib/corosync', change=start)
 # watchdog_timeout, or if a monitored resource fails. The value off, or no value, disables the watchdog.
 # The daemon feeds the device twice in each timeout, and disarms it at a clean exit.
 watchdog_device = text(default=None, change=start)
-# Time after which the watchdog resets a hung node, from 2 to 120 seconds.
+# Time after which the watchdog resets a hung node, from 2 to 120 seconds. With amf.self_fence, a new value
+# takes effect only when the daemon restarts.
 watchdog_timeout = u32(default=6, unit=s, change=live)
 # To monitor memory use or load, add a subsection memory_used (in percent) or load_15min, and set its key max.
 # In the same subsection, set recovery to the action to take when max is exceeded: none, watchdog, reboot or

@@ -17,7 +17,7 @@ BEGIN = "<!-- keys: begin -->"
 END = "<!-- keys: end -->"
 
 _WIDTH = 120
-_CHANGE = {"live": "running", "reload": "reload", "start": "start", "ignored": "no effect"}
+_CHANGE = {"live": "running", "reload": "reload", "start": "start"}
 
 
 def reference() -> str:
@@ -35,13 +35,24 @@ def replace_reference(text: str) -> str:
 
 
 def _lines() -> Iterator[str]:
-    for section, infos in groupby(keys(), key=lambda info: info.section):
+    for section, infos in _by_section(ignored=False):
         yield f"\n### {section or 'Top level'}\n"
         if introduction := section_docs().get(section):
             yield textwrap.fill(introduction, _WIDTH, break_on_hyphens=False) + "\n"
         yield "| key | value | default | change | meaning |"
         yield "|---|---|---|---|---|"
         yield from (_row(info) for info in infos)
+    yield "\n### Keys without effect\n"
+    yield "These keys are accepted and ignored. Most are obsolete in corosync too. aisexec has neither"
+    yield "corosync's virtual network device (`nozzle`) nor its load generator (`pload`).\n"
+    for section, infos in _by_section(ignored=True):
+        names = ", ".join(f"`{info.key}`" for info in infos)
+        yield textwrap.fill(f"* {section or 'top level'}: {names}", _WIDTH, subsequent_indent="  ")
+
+
+def _by_section(*, ignored: bool) -> Iterator[tuple[str, Iterator[KeyInfo]]]:
+    chosen = (info for info in keys() if (info.change == "ignored") == ignored)
+    return groupby(chosen, key=lambda info: info.section)
 
 
 def _row(info: KeyInfo) -> str:

@@ -143,6 +143,8 @@ def test_content(package: Path) -> None:
         "/usr/share/zsh/vendor-completions/_aisctl",
         "/usr/share/doc/aisexec/NEWS.Debian.gz",
         "/usr/share/doc/aisexec/copyright",
+        "/usr/share/doc/aisexec/docs/index.md",
+        "/usr/share/man/man5/amf.conf.5.gz",
         "/usr/share/man/man5/corosync.conf.5.gz",
         "/var/lib/corosync/",
         "/var/log/cluster/",

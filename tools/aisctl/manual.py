@@ -30,7 +30,7 @@ aisctl \- set up, inspect and control an aisexec cluster
 .B aisctl
 runs on any node and acts on the whole cluster.
 Services have the names that
-.I amf.conf
+.BR amf.conf (5)
 gives them, and nodes those of
 .BR corosync.conf (5).
 A node without quorum refuses administrative commands.
@@ -58,6 +58,7 @@ Show the version.
 
 TAIL: Final = r""".SH SEE ALSO
 .BR aisexec (8),
+.BR amf.conf (5),
 .BR corosync.conf (5),
 .BR corosync\-cfgtool (8),
 .BR corosync\-quorumtool (8)"""

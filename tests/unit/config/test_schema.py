@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config.document import replace_reference
+from aisexec.config.document import reference, replace_reference
 from aisexec.config.grammar import parse
 from aisexec.config.manual import OLDER, replace_keys
 from aisexec.config.schema import Values, keys, validate
@@ -137,6 +137,13 @@ def test_reference_in_the_documentation_is_current() -> None:
     page = "docs/reference/configuration.md"
     text = (ROOT / page).read_text(encoding="utf-8")
     assert replace_reference(text) == text, f"run python -m aisexec.config.document {page}"
+
+
+def test_reference_lists_the_keys_without_effect_apart() -> None:
+    tables, _, ignored = reference().partition("### Keys without effect")
+    for info in keys():
+        assert f"`{info.key}`" in (ignored if info.change == "ignored" else tables), info
+    assert "`rrp_mode`" not in tables
 
 
 def test_manual_page_is_current() -> None:
