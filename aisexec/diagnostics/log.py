@@ -183,7 +183,8 @@ class Logger:
                 file.reopen()
             except OSError as error:
                 opened = False
-                self.log("MAIN", WARNING, f"Unable to reopen log file {path}: {error.strerror}")
+                text = f"Unable to reopen log file {path}: {error.strerror}"
+                self.log("MAIN", WARNING, f"{text}. Check its permissions and the free disk space")
         if self._files.keys() != _paths(self._config):
             self.reconfigure(self._config)
         return opened and self._files.keys() == _paths(self._config)

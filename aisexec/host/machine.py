@@ -255,7 +255,8 @@ class LocalMachine:
         try:
             watchdog.close()
         except OSError as error:
-            log(LOG_ERR, f"The watchdog cannot be stopped and will reset this computer: {error.strerror}")
+            text = f"The watchdog cannot be stopped and will reset this computer: {error.strerror}"
+            log(LOG_ERR, f"{text}. Stop any other program that uses it, and start the daemon at once")
 
     def end(self, *, power_off: bool) -> None:
         """Reboot or power off the machine immediately with reboot(2). May raise OSError."""

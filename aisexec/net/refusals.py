@@ -91,6 +91,7 @@ def _reflected(sender: str, nodeid: int, *, own: bool) -> str:
     why = (
         "this node's own frames are being reflected back to it"
         if own
-        else "another node has the same nodeid, or this node's old frames are being replayed"
+        else "another node has the same nodeid, or this node's old frames are being replayed; give each node"
+        " a unique nodeid"
     )
     return f"Received a frame with the nodeid of this node ({nodeid}) from {sender}: {why}. Ignoring."

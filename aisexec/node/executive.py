@@ -762,7 +762,8 @@ class Executive(NodeState):
     def anomaly(self, nodeid: int, text: str) -> None:
         """Log an invalid message, at most once for each node and interval."""
         if self._log_limit.allow(f"node {nodeid}", self.now) is not None:
-            self.emit(Log("MAIN", LOG_WARNING, f"Dropped from node {nodeid}: {text}"))
+            advice = "If this recurs, check that node's version"
+            self.emit(Log("MAIN", LOG_WARNING, f"Dropped from node {nodeid}: {text}. {advice}"))
 
 
 QUORUM_SOCKETS = frozenset({quorum.SERVICE_NAME, votequorum.SERVICE_NAME})

@@ -55,7 +55,7 @@ def _queue_old_messages(core: Core, entries: dict[int, wire.CommitEntry]) -> Non
         core.log(
             LOG_WARNING,
             f"Recovery would need {missing} old messages, limit {RECOVERY_QUEUE_SIZE - 1};"
-            " sending the newest. A peer sent a commit token with an impossible aru.",
+            " sending the newest. A peer sent a commit token with an impossible aru; check the peers' logs.",
         )
         low = (core.old_high - RECOVERY_QUEUE_SIZE + 1) & 0xFFFFFFFF
         missing = RECOVERY_QUEUE_SIZE - 1

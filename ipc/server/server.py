@@ -569,7 +569,8 @@ class Server(ServerState):
             self._log.limited(
                 "rings",
                 ERROR,
-                f"Cannot make rings for a {service} client (process {creds.pid}) in {self._run_dir}: {error}",
+                f"Cannot make rings for a {service} client (process {creds.pid}) in {self._run_dir}: {error}."
+                " If that file system is full, free space in it or enlarge it",
             )
             self.stats.refused[Refusal.RINGS] += 1
             return error.errno or errno.EIO

@@ -112,10 +112,6 @@ def test_status_commands(site: Site) -> None:
     page.type("aisexec-top", "alpha", never_exits=True)
     page.end()
 
-    page = Page("reference/logs", site)
-    page.type("journalctl", "alpha", see="A new membership")
-    page.end()
-
     page = Page("programming/queues", site)
     page.skip("cc ", "is run by test_c_examples_compile")
     page.type("aisctl queue list", "alpha")
@@ -141,6 +137,7 @@ def test_troubleshooting_a_node_with_the_wrong_key(site: Site) -> None:
     on(site, "gamma", "apt-get install --yes --no-install-recommends tcpdump")
     on(site, "gamma", "corosync-keygen; systemctl restart corosync")
     page = Page("troubleshooting", site)
+    page.type("journalctl -u corosync", "alpha", see="A new membership")
     page.type("corosync-blackbox", "alpha")
     page.type("systemctl status corosync", "gamma")
     page.type("corosync-cfgtool -s", "gamma", see="disconnected")
@@ -162,7 +159,7 @@ def test_reload(site: Site) -> None:
     on(site, "beta gamma", "scp -p alpha:/etc/corosync/authkey.new /etc/corosync/")
     page.type("mv /etc/corosync/authkey.new", SERVERS)
     page.type("corosync-cfgtool -R", "alpha")
-    Page("reference/logs", site).type("journalctl", SERVERS, see="switched to the new key")
+    Page("troubleshooting", site).type("journalctl", SERVERS, see="switched to the new key")
     Page("quorum", site).type("corosync-quorumtool", SERVERS, see=THREE)
     page.end()
 

@@ -115,7 +115,7 @@ def string_literals() -> str:
 
 @pytest.mark.tier("ci")
 def test_documented_log_messages_exist() -> None:
-    page = (ROOT / "docs/reference/logs.md").read_text()
+    page = (ROOT / "docs/operating/troubleshooting.md").read_text()
     tables = re.findall(r"^\| Message \|.*\n\|---.*\n((?:\|.*\n)*)", page, re.M)
     lines = [
         line
@@ -123,7 +123,7 @@ def test_documented_log_messages_exist() -> None:
         for cell in re.findall(r"^\| (.*?) \| ", table, re.M)
         for line in re.findall("`(.*?)`", cell)
     ]
-    assert len(lines) > 50
+    assert lines
     corpus = string_literals()
     patterns = {line: ".*".join(map(re.escape, filter(None, line.split("...")))) for line in lines}
     assert not [line for line, pattern in patterns.items() if not re.search(pattern, corpus)]

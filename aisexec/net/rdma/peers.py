@@ -131,7 +131,8 @@ class Peers:
             stats.continuous_send_failures += dropped
             text = (
                 f"The send queue of RDMA port {self.endpoint.port.name} is full, so frames are dropped:"
-                " traffic is faster than the network, or the port is blocked."
+                " traffic is faster than the network, or the port is blocked. The frames are retransmitted."
+                " If this recurs, look for congestion and for Ethernet PAUSE frames."
             )
             self._reports.report("send queue", "", LOG_WARNING, text)
 
@@ -272,7 +273,10 @@ class Peers:
         self._set_route(peer, None)
         if not peer.is_reported:
             peer.is_reported = True
-            text = f"Cannot reach {peer.name} over RDMA: {reason}."
+            text = (
+                f"Cannot reach {peer.name} over RDMA: {reason}. If its daemon runs with the same transport"
+                " and mcastport, test the path with udaddy."
+            )
             self._reports.report(reason, peer.name, LOG_NOTICE, text)
 
     def _end_lookup(self, peer: Peer) -> list[bytes]:

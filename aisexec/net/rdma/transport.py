@@ -148,7 +148,8 @@ class RdmaTransport(SingleLinkTransport):
         except RdmaError as error:
             self._close_port()
             text = f"Closed the RDMA port, and will reopen it as soon as possible: {error}."
-            self._reports.report("closed", error.what, LOG_WARNING, text)
+            advice = "If this node does not rejoin, check the link."
+            self._reports.report("closed", error.what, LOG_WARNING, f"{text} {advice}")
 
     def _on_events(self) -> None:
         if self._peers is not None:

@@ -22,6 +22,8 @@ from aisexec.services.durable.states import NO_STATE, StateVersion
 from aisexec.services.durable.writer import OWN_KEYS, POSITION, RETRY_AFTER, STATE, VIEW, Record, Writer
 from aisexec.totem.types import LOG_ERR, LOG_WARNING
 
+DAMAGE_ADVICE: Final = "Check the disk. This node copies the state from another node, if one has it"
+
 CLEANED_PER_STEP: Final = 256
 """After a reload, unused entries are deleted in steps like those of `Owner.compare`."""
 
@@ -200,7 +202,7 @@ class Loader:
     ) -> Generator[None, None, tuple[Record, dict[bytes, bytes], list[Install]]]:
         """Empty the entries. Return the journal's record, the writer's entries, and the owners' states."""
         if found.damage:
-            self._log(f"The journal is damaged: {found.damage}")
+            self._log(f"The journal is damaged: {found.damage}. {DAMAGE_ADVICE}")
         entries = found.entries
         record = Record() if found.damage else record_of(entries)
         own = {key: bytes(entries[key]) for key in OWN_KEYS if key in entries and record.view is not None}
@@ -210,7 +212,7 @@ class Loader:
             try:
                 installs.append((yield from _load_owner(owner, entries, keys)))
             except IncompleteError as error:
-                self._log(f"The journal lacks {error}")
+                self._log(f"The journal lacks {error}. {DAMAGE_ADVICE}")
                 record = record._replace(complete=False, state=NO_STATE)
         if record.complete:
             own[STATE] = own[VIEW]

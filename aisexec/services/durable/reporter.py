@@ -98,6 +98,7 @@ class Reporter:
         elif agreement.unconfigured and agreement.wanted:
             nodes = format_nodes(_listed(agreement.unconfigured))
             warning = f"Durable state is unavailable until a quorum provider is configured on {nodes}"
+            warning += ". Give all nodes the same corosync.conf"
         elif loaders:
             nodes = format_nodes(_listed(loaders))
             warning = f"Durable state is unavailable until it has been loaded on {nodes}"

@@ -37,7 +37,7 @@ from aisexec.services.fencing.tasks import (
     problem_of,
 )
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
-from aisexec_ipc.status.advice import confirm_off
+from aisexec_ipc.status.advice import confirm_off, repair_fence
 from aisexec_ipc.structure import NamedTuple
 
 STATUS_TIMEOUT: Final = 5.0
@@ -356,7 +356,7 @@ class Fence:
                 break
             if number < len(levels):
                 text = f"Fence level {number} of {name} failed: {problem}. Trying the next level"
-                self._context.log(LOG_WARNING, text)
+                self._context.log(LOG_WARNING, f"{text}. {repair_fence(name).text}")
         return "; ".join(problems) or f"node {name} has no fence device in corosync.conf"
 
     def _try_level(self, level: Level) -> Steps:

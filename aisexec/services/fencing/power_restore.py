@@ -63,7 +63,7 @@ class PowerRestore:
         for device in self.devices.values():
             problem = problems.get(device.name, "it may have to stay off")
             text = f"{device.label} may have left {name} powered off after an unfinished fence: {problem}"
-            context.log(LOG_WARNING, text)
+            context.log(LOG_WARNING, f"{text}. Check each of the node's power supplies")
         self.devices.clear()
 
     def _switch_on(self, device: Device, deadline: float, problems: dict[str, str]) -> Steps:

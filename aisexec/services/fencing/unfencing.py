@@ -193,7 +193,8 @@ class Unfencing:
             if has_status(result, IS_OFF):
                 self._access = Access.FENCED
                 text = f"This node has been fenced: {device.label} reports that it has no access to storage"
-                self._context.log(LOG_WARNING, text)
+                effect = "It stops its services, and registers again once that is safe"
+                self._context.log(LOG_WARNING, f"{text}. {effect}")
                 yield Notify(self._publish)
                 return ""
             if problem := problem_of(device, result, IS_ON):

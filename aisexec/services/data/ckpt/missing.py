@@ -157,14 +157,18 @@ class Missing:
 
 
 def _loss_warning(absence: Absence) -> str:
-    return f"Checkpoint {quoted(absence.name)} is lost: no remaining node has a complete copy"
+    text = f"Checkpoint {quoted(absence.name)} is lost: no remaining node has a complete copy"
+    return f"{text}. Its programs get BAD_HANDLE, and must create it again"
 
 
 def _wait_warning(absence: Absence) -> str:
     if absence.durable:
         awaited = "durable state"
     elif absence.holders:
-        awaited = f"{listed_nodes(absence.holders)}, for at most {absence.remaining:.0f} s with quorum"
+        awaited = (
+            f"{listed_nodes(absence.holders)}, for at most {absence.remaining:.0f} s with quorum."
+            " Bring such a node back. If all are off, `aisctl node confirm-off` gives the checkpoint up"
+        )
     else:
         awaited = "quorum"
     name = quoted(absence.name)

@@ -242,7 +242,8 @@ class Persistence(BasePersistence):
             self._context.log(
                 LOG_NOTICE if retention else LOG_WARNING,
                 f"Deleted durable checkpoint {_name_of(checkpoint)} with {len(checkpoint.sections)} sections:"
-                f" no program has it open, and its retention is {retention:g} s",
+                f" no program has it open, and its retention is {retention:g} s."
+                " If you need the data, restore a backup, and set a longer retention",
             )
         if self._service.journal is not None and self._service.is_writable:
             self._forget(checkpoint.id)

@@ -412,4 +412,5 @@ class EvtRequests:
     def warn_of_limit(self, limit: str, text: str) -> None:
         """Log, at a limited rate, that `limit` was reached. `text` says what was refused."""
         if self._warnings.allow(limit, self.context.now) is not None:
-            self.context.log(LOG_WARNING, f"{text}: limit {limit} is reached")
+            advice = "Unlink unused channels, or raise the limit"
+            self.context.log(LOG_WARNING, f"{text}: limit {limit} is reached. {advice}")

@@ -130,7 +130,8 @@ class Readoption:
         was_pending = self.is_pending
         self._state = ReadoptionState.REFUSED
         if was_pending:
-            self._context.log(LOG_NOTICE, "Stopping local services: the other nodes have no record of them")
+            text = "Stopping local services: the other nodes have no record of them"
+            self._context.log(LOG_NOTICE, f"{text}. During an upgrade, check the version of each node")
             self._cancel_timeout()
             self._on_refused()
 

@@ -27,9 +27,8 @@ class SelfFencing:
         """Note whether a stop has failed and has not succeeded since."""
         host = self._local.host
         if isinstance(event, StopFailed) and host.guard_stop_failure is None:
-            host.context.log(
-                LOG_ERR, f"The guard cannot stop all services, and keeps trying: {event.problem}"
-            )
+            text = f"The guard cannot stop all services, and keeps trying: {event.problem}"
+            host.context.log(LOG_ERR, f"{text}. Remove the cause, or power this node off")
         if isinstance(event, StopFailed | Clean):
             host.guard_stop_failure = event.problem if isinstance(event, StopFailed) else None
             host.unstopped_steps = frozenset(event.components if isinstance(event, StopFailed) else ())

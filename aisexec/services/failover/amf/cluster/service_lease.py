@@ -244,7 +244,7 @@ class ServiceLease:
         if self._logged_end != self._guard_lease_end and self._context.sync_wait is None:
             self._logged_end = self._guard_lease_end
             text = "Lost contact with the other nodes; services keep running, because no node can take over"
-            self._context.log(LOG_NOTICE, text)
+            self._context.log(LOG_NOTICE, f"{text}. Check the network and the other nodes")
 
     def _stop_services(self) -> None:
         self.pause_recovery.cancel()

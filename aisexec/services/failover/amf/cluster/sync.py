@@ -203,7 +203,9 @@ class TableSync:
             differing = list_names(others)
             agreeing = list_names(digests.keys() - others)
             text = f"amf.conf on {differing} differs from that on {agreeing}"
-            self._context.log(LOG_WARNING, f"{text}; no services run on {differing} until the files match")
+            text += f"; no services run on {differing} until the files match"
+            advice = "Copy the cluster's amf.conf there, and run `corosync-cfgtool -R`"
+            self._context.log(LOG_WARNING, f"{text}. {advice}")
 
     # Between synchronisations.
 

@@ -279,7 +279,9 @@ class ActionRecorder:
         entry = self._entry(action, outcome, output, has_failed=has_failed)
         if action.argv:  # the time has gone by in the stop command before this one
             entry = entry._replace(milliseconds=None)
-        self._context.log(LOG_WARNING, f"The stop of {resource_name(action.component.name)} needed a kill")
+        text = f"The stop of {resource_name(action.component.name)} needed a kill"
+        advice = "Check its data. If it was only slow, raise its stop timeout"
+        self._context.log(LOG_WARNING, f"{text}. {advice}")
         self._history.add(entry._replace(action=STOP, status=KILLED), at_once=True)
 
     def _has_failed(self, action: _Action, result: Ran) -> bool:
@@ -314,7 +316,8 @@ class ActionRecorder:
     def on_unmounted(self, event: UnmountedForDisk) -> None:
         """Name a foreign mount that a stop has removed in the log and the history."""
         name = event.component
-        self._context.log(LOG_NOTICE, f"{resource_name(name)}{UNMOUNTED_FOR_DISK}{event.directory}")
+        text = f"{resource_name(name)}{UNMOUNTED_FOR_DISK}{event.directory}"
+        self._context.log(LOG_NOTICE, f"{text}. If the service needs that mount, make it a mount step")
         self._add_disk_entry(name, REMOVED_MOUNT, event.directory)
 
     def on_copy_unmounted(self, name: str, device: str) -> None:

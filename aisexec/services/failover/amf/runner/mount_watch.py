@@ -95,5 +95,5 @@ class MountWatch:
         self.copies = {record: f"{record.label} is mounted on {one.places}" for record, one in found.items()}
         for record, text in self.copies.items():
             if record not in known:
-                context.log(LOG_WARNING, f"Found outside cluster control: {text}")
+                context.log(LOG_WARNING, f"Found outside cluster control: {text}. See `aisctl status`")
                 self._probe(record)  # a failover to this node stops only what a probe has found

@@ -212,13 +212,16 @@ class Prober:
         text = f"{short_name(component.name)} is already running outside cluster control; stopping it"
         if active := self._host.active_members.get(component.systemd_unit):
             text += f" ({', '.join(active)})"
+        if component.systemd_unit:
+            text += ". If it was started at boot, disable its unit"
         self._host.context.log(LOG_WARNING, text)
 
     def log_stuck(self, component: Component, problem: str) -> None:
         """Log that the stop of a stray has failed."""
         name = short_name(component.name)
         text = f"Cannot stop {name}, which is running outside cluster control: {problem}"
-        self._host.context.log(LOG_ERR, text)
+        advice = "Remove the cause, or stop it by hand. The cluster starts no second copy meanwhile"
+        self._host.context.log(LOG_ERR, f"{text}. {advice}")
 
     def on_guard_stopped_all(self) -> None:
         """Give the open commands a timeout, because a new guard never answers those of one that has died."""

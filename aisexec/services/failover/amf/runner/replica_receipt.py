@@ -101,7 +101,8 @@ class Receipt:
             cause = "its server still accepts writes" if state else poller.answer.problem or "no answer"
             label = unit.group.label
             text = f"The demotion of {label} waits for no replica, because its last position is unknown: "
-            unit.env.host.context.log(LOG_WARNING, f"{text}{cause}")
+            effect = "A move may go back, and a shutdown counts as the loss of this primary"
+            unit.env.host.context.log(LOG_WARNING, f"{text}{cause}. {effect}")
         return None
 
     def _lacking(self, position: str) -> list[Unit]:
@@ -147,7 +148,8 @@ class Receipt:
             return
         names = ", ".join(other.node for other in behind)
         text = f"The last writes of {unit.group.label} have not reached {names}, whose data is out of date"
-        unit.env.host.context.log(LOG_WARNING, f"{text}; check the replication")
+        advice = "check the replication. If the service stays down, bring this node back"
+        unit.env.host.context.log(LOG_WARNING, f"{text}; {advice}")
         nodes = unit.agent.left_behind = frozenset(other.nodeid for other in behind)
 
         def is_any_current() -> bool:

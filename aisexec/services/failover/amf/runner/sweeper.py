@@ -437,7 +437,7 @@ class Sweeper:
     def _on_copy_found(self, record: Record, found: Found) -> None:
         text = f"{record.label} is {'mounted' if found.mounts else 'configured'} on {found.places}"
         if record not in self._copies:
-            self._host.context.log(LOG_WARNING, f"Found outside cluster control: {text}")
+            self._host.context.log(LOG_WARNING, f"Found outside cluster control: {text}. See `aisctl status`")
         self._copies[record] = text
         self._inventory.apply(record, Input.FOUND)
         if not self._may_unmount(record):
@@ -487,7 +487,8 @@ class Sweeper:
     def _on_guard_answer(self, record: Record, event: Any) -> None:
         if isinstance(event, Busy):
             text = f"Waiting to stop {record.component.name}, which is no longer in amf.conf: {event.reason}"
-            self._host.context.log(LOG_WARNING, text)
+            advice = f"End what uses it. A disk's users are killed after {ORPHAN_STOP_TIMEOUT:g} s"
+            self._host.context.log(LOG_WARNING, f"{text}. {advice}")
         else:
             self._on_stop_ended(record, has_failed=bool(event.problem))
 

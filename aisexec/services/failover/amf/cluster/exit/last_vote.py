@@ -193,7 +193,8 @@ class LastVote:
         if self.is_waiting and context.now >= self._progress.idle_since + limit:
             self._is_overdue = True
             text = f"Shutdown continues, because no service has made progress for {limit:.0f} s"
-            context.log(LOG_WARNING, text)
+            advice = "What still runs stops when its lease expires. See `aisctl service history`"
+            context.log(LOG_WARNING, f"{text}. {advice}")
         awaits_stops = self.is_waiting and self.takes_quorum
         if awaits_stops and not self._was_waiting:
             text = "Shutdown waits for all services to stop, because the other nodes will have no quorum"
