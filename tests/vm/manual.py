@@ -35,7 +35,10 @@ def replaced(text: str, old: str, new: str) -> str:
 
 def cluster_with_fencing() -> str:
     """Return the corosync.conf for two nodes with the lab's fence device."""
-    cluster = re.sub(r"name: (alpha|beta)\n", r"\g<0>fence: plug=\1\n", example("two-servers", "two_node"))
+    nodes, found, _ = example("quorum-device", "model: net").partition("quorum {")
+    assert found
+    pair = nodes + "quorum {\n    provider: corosync_votequorum\n    two_node: 1\n}\n"
+    cluster = re.sub(r"name: (alpha|beta)\n", r"\g<0>fence: plug=\1\n", pair)
     return _for_emulation(cluster) + "amf {\n    fence: fence_lab\n}\n"
 
 

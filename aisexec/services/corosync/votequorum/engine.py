@@ -125,8 +125,7 @@ class VoteQuorum(Service):
         return self.ballot.allow_downscale
 
     def hand_over(self, *, has_left_others: bool) -> object:
-        """Pass on that wait_for_all is over, unless other nodes may go on in the belief that this one is off.
-        """
+        """Pass on that wait_for_all is over, unless other nodes may continue as if this one were off."""
         ballot = self.ballot
         return ballot.waiting if ballot.wait_for_all and not has_left_others else None
 
