@@ -233,13 +233,13 @@ SERVICE: Final = {
     "leader_check": Key(
         "NAME [COMMAND]",
         "Runs the service only where this node check passes, so that it"
-        " [follows a leader](../operating/node-checks.md#follow-a-leader) that another program elects."
+        " [follows a leader](../operating/placement.md#follow-a-leader) that another program elects."
         f" `aisctl service move` refuses, and shows COMMAND (up to {node_checks.SWITCHOVER_MAX} characters).",
     ),
     "takeover_check": Key(
         "NAME",
         "Names the node check that shows whether"
-        " [a node can take over](../operating/node-checks.md#check-that-a-node-can-take-over). It affects"
+        " [a node can take over](../operating/placement.md#check-that-a-node-can-take-over). It affects"
         " the status and planned moves, but no failover.",
     ),
     "cleanup": Key(

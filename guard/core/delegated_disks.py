@@ -5,6 +5,9 @@ The agent or unit is called the mounter. The success of its stop shows only that
 If the mount has gone while no guard watched, or by hand, the disk may belong to something else by now. The
 guard then kills nothing, and only waits for the disk to be free. It does not examine a disk that was mounted
 outside cluster control, unless the service takes it over.
+
+If an operator has unmounted the disk by hand, the guard leaves its other mounts alone. It needs 5 s to notice
+that, so an earlier stop still unmounts the bind mounts, and may kill their users.
 """
 
 from __future__ import annotations

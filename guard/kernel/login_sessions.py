@@ -5,6 +5,8 @@ announces whose session that is. A list of the sessions costs less than a search
 
 The processes stay in their session. Without it, logind would remove the user's runtime directory and, with
 RemoveIPC=, its shared memory.
+
+The session of a check or a stop command is not spared. A check that the shutdown ends there counts as failed.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Finds what keeps a file system busy. Only a helper calls this module."""
+"""Finds what keeps a file system busy. Only a helper calls this module.
+
+A user is a process that has a file, a directory, a mapping or a Unix socket on the file system.
+"""
 
 from __future__ import annotations
 

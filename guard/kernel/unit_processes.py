@@ -2,6 +2,9 @@
 
 `su -` and PAMName= move a process into a new login session. Such a session belongs to the unit as a whole.
 Any other cgroup may have had processes before, so only the descendants in it do.
+
+If a trigger or an operator has started such a unit, the guard needs an answer from systemd to find its
+processes.
 """
 
 from __future__ import annotations

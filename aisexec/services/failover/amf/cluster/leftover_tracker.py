@@ -8,6 +8,9 @@ A *new* step may have taken over a resource in such an edit. It waits until ever
 released, and then for the leftovers that resemble it. A step is *old* on a node if it has finished that wait
 and has been in every amf.conf that the node has loaded since. A restarted daemon may have missed edits, so
 it counts every step as new until the members tell it which are old.
+
+A leftover's kind is unknown after an upgrade, or after the restart of a daemon that cannot write to /run.
+Every new step then waits for that leftover.
 """
 
 from __future__ import annotations

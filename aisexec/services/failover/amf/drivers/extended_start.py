@@ -2,6 +2,10 @@
 
 systemd does not show the extended time. But it ends a start whose time is up, so the guard's timeout need
 only stay out of the way until that happens.
+
+A reload of systemd cancels the extensions that a unit has sent, and the guard reloads whenever it starts or
+stops a unit. So once a unit has outlasted its own timeout, the guard writes the longest extension into the
+unit's drop-in as TimeoutStartSec. A reload in the two seconds before that still ends the start.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ and the stop times for which other nodes wait do not change.
 
 The guard keeps the step under a key that matches no definition, so a restarted daemon inherits the step and
 continues the stop.
+
+After a crash of the daemon, the unit goes on stopping, and its timeout begins again. If amf.conf no longer
+has the step, the default timeout applies.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ the unit, so a stop or a promotion never waits for a back-off.
 The notification does not wait for the primary to confirm its assignment, because a later step of the primary
 may need a replica. Any action but a monitor has the guard kill a repetition. The first attempt is never
 interrupted, because it precedes the notification of a demotion, for which the primary waits.
+
+Nothing is repeated in maintenance. A repetition is killed if a start, a stop or a change of role needs the
+agent, but the first attempt is never interrupted.
 """
 
 from __future__ import annotations
