@@ -252,6 +252,8 @@ def fence_test(node: str | None) -> None:
     """Ask the fence devices about one node or all, without switching anything. The daemon need not run.
 
     The exit status is 1 if a device fails or reports a member as off, or if the named node has no device.
+    `ready` means that the agent has no status, but its action `monitor` has succeeded. `untested` marks a
+    custom command, which cannot be tested.
     """
     from aisexec_tools.common.amf import fence_commands
 
