@@ -378,3 +378,14 @@ def test_nodes_that_each_deliver_only_their_own_report_in_a_split_do_not_both_be
     history = run(parse(REGISTRATIONS_CROSS_A_SPLIT)).history
     roles = [one for one in history.records if isinstance(one, Notified) and one.event == "role"]
     assert len([one for one in roles if one.content[0] == "active" and one.content[1].endswith(MEMBERS)]) == 1
+
+
+def test_lone_node_with_two_node_takeover_starts_only_after_confirm_off():
+    """The import from keepalived gives this advice."""
+    cluster = on_beta({"amf.two_node_takeover": text("yes")})
+    for name in ("alpha", "beta"):
+        cluster.node(name).power_off()
+    cluster.node("alpha").start()
+    assert not cluster.wait(lambda: cluster.running("db"), 60)
+    assert cluster.order(Operation.GONE, "beta") == "OK"
+    assert cluster.runs("db", "alpha")
