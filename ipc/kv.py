@@ -1,6 +1,6 @@
 """The requests and answers of the key-value store, which has the data model of etcd's API version 3.
 
-`aisexec_ipc.kv_codec` encodes them. docs/protocol/services.md describes the service.
+`aisexec_ipc.kv_codec` encodes them. aisexec.services.data.kv describes the service.
 """
 
 from __future__ import annotations

@@ -6,6 +6,19 @@ still waiting for it, and can clean up after a lost response.
 If a lock is not free, the response carries a ticket.  The client then sends WAIT with the ticket on another
 connection, so that this one stays free for other threads.  The result is kept for one WAIT from the same
 process.  If the WAIT's connection closes, the lock request is cancelled.
+
+Three forms save calls, and none changes the messages between nodes:
+
+* A name may follow LOCK or LOCK_ASYNC. Unless that resource is open, the daemon opens it first. An older
+  daemon answers BAD_HANDLE.
+* BATCH has up to 256 LOCK_ASYNC, UNLOCK and RESOURCE_CLOSE requests. The daemon runs them in order, and
+  answers with the error of each. An older daemon answers INVALID_PARAM. The Python library uses it while
+  three or more lock requests overlap, and for closing unused names.
+* A name after the `Listing` of a list request asks for that resource's first holder alone, as `who_leads`
+  does.
+
+A refused request has had no effect, so its caller repeats it alone, with a separate RESOURCE_OPEN if
+necessary.
 """
 
 from __future__ import annotations

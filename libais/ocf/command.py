@@ -106,6 +106,9 @@ def is_late_election(options: Options) -> bool:
 
     Its monitor action does so if it saw no primary when it began.  The score could overwrite the one with
     which the new primary has barred the replica meanwhile.  Other agents' standbys always score themselves.
+
+    A monitor that passed this test before another node was chosen ends before that node's promote action
+    begins, because the notification of the promotion waits for it, up to the notify timeout.
     """
     # A copy of the agent can have any name, but it needs the parameter `rep_mode` to replicate.
     is_pgsql = os.environ.get("OCF_RESOURCE_TYPE") == "pgsql" or "OCF_RESKEY_rep_mode" in os.environ

@@ -3,6 +3,15 @@
 Every member announces the origin of its state. If the origins differ, one member of each origin, normally
 the lowest, multicasts its state. The service defines the entries and how they are merged. A service that
 merges before its barrier has each sender repeat its announcement, to mark the end of its entries.
+
+The announcement has the epoch of the newest quorate ring that its sender knows of (see `newest_quorum`), and
+the sender's *origin*: the ring in which it was last synchronised, and the lowest node that has stayed with it
+since. Members with the same origin have the same state. Entries travel in messages of about 32 KiB, each of
+which repeats the announcement.
+
+The state with the highest epoch takes precedence. A power cut can take back ring ids, so an outdated table
+can win. Mutual exclusion does not depend on the winner, because the members report what they hold (rule
+REPORT in docs/internals/ledger.md).
 """
 
 from __future__ import annotations

@@ -7,6 +7,10 @@ already expired when it processes an old grant.
 
 The other nodes reassign what it held only after `takeover_time`, counted from the last token
 that they had in a ring with that node. See C. Gray and D. Cheriton, Leases, 1989.
+
+A renewal is a multicast, so that the token rotates even on an idle ring. A token counts only while the
+ledger's claim is not NOTHING. The others' last token with a node is no earlier than the start of that node's
+lease, and they wait one more second, in which its clients can stop.
 """
 
 from __future__ import annotations

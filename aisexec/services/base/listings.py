@@ -1,6 +1,12 @@
 """Keeps a client's place in a list between two pages, so that a change hides no entry that stays.
 
 A count of entries cannot mark that place, because it shifts whenever an earlier entry is removed.
+
+Each request has the number of entries read so far, followed by a `Listing`. That is a number which the
+library chooses, and reuses when an iteration ends or is abandoned. A request without one has the number 0.
+For locks, queues and groups, the place is the names that existed at the first page and have not had their
+turn. For messages it is a position in each priority, because messages only move to later positions. After a
+merge, the priority is read again.
 """
 
 from __future__ import annotations

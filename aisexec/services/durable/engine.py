@@ -3,7 +3,7 @@
 A service reports each of its durable changes here. All nodes apply the changes in the same order, so a
 position names the same change everywhere. Each node writes them to its journal (aisexec.journal), many per
 sync, and multicasts its disk progress. A client is answered when its change is committed, which means that no
-partition can resume without it. See docs/protocol/services.md.
+partition can resume without it. The package's docstring has the protocol.
 
     view_change             the rules: which nodes may resume, and when a change is committed
     states                  which state a forced resume keeps

@@ -1,4 +1,12 @@
-"""The messages of the fence monitor. Each is encoded as a JSON array of its fields."""
+"""The messages of the fence monitor. Each is encoded as a JSON array of its fields.
+
+A member sends a `Report` only in a term: when it has news, and after a node has joined unless all fields are
+empty. No member tests a device while any member reports that it is fencing.
+
+A member sends a `BootReport` in each term that has to fence a node which was not lost from a term. It also
+sends one when it ends the wait for a boot early, because a device has reported the node as off or DLM needs
+it fenced. Receivers keep the earliest start and the latest departures, and ignore a report from another term.
+"""
 
 from __future__ import annotations
 

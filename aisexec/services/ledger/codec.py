@@ -1,4 +1,9 @@
-"""The encodings of the ledger's messages and of its file. facts.py and charter.py declare the fields."""
+"""The encodings of the ledger's messages and of its file. facts.py and charter.py declare the fields.
+
+A message counts only in the ring that it names. `AskRenewal` and `Hello` are sent during synchronisation, and
+a hello leaves out the waits for the members that have come along from the last term. The other messages need
+safe delivery. docs/internals/ledger.md describes the file.
+"""
 
 from __future__ import annotations
 

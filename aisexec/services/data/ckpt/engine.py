@@ -2,7 +2,7 @@
 
 Every change is an operation in the total order. All nodes apply it, and the node of the requesting client
 then answers. Reads are answered from the local copy. The guarantees are in docs/programming/checkpoints.md
-and the protocol is in docs/protocol/services.md.
+and the protocol is in the package's docstring.
 
     scheduler, user               client connections, and the order of their requests
     requests, responses           requests that change something

@@ -1,4 +1,13 @@
-"""The followers of this node, and the CHANGES requests that wait for them."""
+"""The followers of this node, and the CHANGES requests that wait for them.
+
+The node adds a section's id to a follower when it applies an operation, and resets the follower when a merge
+replaces its copy. Reports are numbered, so a client that has missed one gets a reset.
+
+A program that has become active needs only one more report. Each change that its predecessor stored was
+committed, and so precedes the assignment in the total order. The program's node has either applied that
+change, or has learnt of it in a merge, which is a reset. A report waits whenever the node may not have learnt
+of it yet: while the services synchronise, the copy is incomplete, or durable state is unavailable.
+"""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 Channels and retained events are replicated: a change is multicast, and every node, including the sender,
 applies it on delivery. Subscriptions are local to the client's node. No change is sent or delivered during
-synchronisation. docs/protocol/services.md describes the protocol.
+synchronisation. The package's docstring describes the protocol.
 """
 
 from __future__ import annotations

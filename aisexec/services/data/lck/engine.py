@@ -1,7 +1,7 @@
 """The distributed lock service (SA Forum LCK B.03.01).
 
 Every node keeps the same lock table and changes it only by totally ordered messages. The protocol is in
-docs/protocol/services.md, and the guarantees are in docs/programming/locks.md. The modules:
+the package's docstring, and the guarantees are in docs/programming/locks.md. The modules:
 
     requests, sessions  client calls, and the state of each connection
     admin               listing locks and releasing them by force

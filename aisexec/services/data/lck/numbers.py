@@ -1,4 +1,20 @@
-"""Keeps fencing tokens increasing across restarts, and between nodes that take over from each other."""
+"""Keeps fencing tokens increasing across restarts, and between nodes that take over from each other.
+
+A token is the larger of the previous token plus one and the `TokenClock` at the message's time. Each grant
+reserves 1,000 tokens for relocks.py. Each node also reserves tokens on disk, ten minutes ahead.
+
+Before the *horizon*, the clock shows the mean of the time and the horizon. Restarts and grants move the
+horizon, and below LEVEL_2_0_0 it is ignored. A lone node with `two_node` or a quorum device cannot tell its
+peer of a new horizon. Its grants therefore do not move it, and reserve no further tokens while they are ahead
+of the clock.
+
+Tokens are strictly increasing wherever each quorum shares an aisexec node, with its disk, with the quorum
+before it. No algorithm can promise that with `two_node` or a quorum device. Suppose that node 1 grants while
+it is cut off, and node 2 then takes over. Node 2 has received the same messages whether node 1 granted one
+lock or a million, because neither a fence agent nor corosync-qnetd stores a value. So it picks the same token
+in both cases, and only clocks can order the two nodes' tokens. The same holds for a quorum in which every
+node that knew the last token has lost its disk.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,20 @@ member becomes the source: it sends the times if any member lacks them, and it w
 ends. If no member has all times, the source has those of its journal, and starts the other delays again.
 
 A receiver counts each time from its delivery, so a transfer can lengthen a delay, but cannot shorten it.
+
+1. A node keeps its own times through a merge only if its durable state is up to date, and no other such
+   partition has a higher `MovesEntry`. After the synchronisation, each member sends `DelayStatus`.
+2. The source is the lowest member that has all times. It sends `Delays` messages after its contents, and then
+   an end mark. A receiver that has a time from its journal takes the earlier one. It keeps the time of a job
+   that was delayed in this ring, because the message may predate that delay.
+3. If no member has all times, the source is a member with all contents and the most times. It starts the
+   other delays once durable state is writable, and wakes none of those jobs before its end mark.
+4. A ring change ends the transfer, and the next ring begins again. A member that has all times delays its
+   shutdown until a staying member has them.
+
+If no member has a complete durable state, the snapshots have all times, and neither message is sent. A member
+that has reported all times sends the snapshot of its origin, even if another has a lower id. Any other
+sender gives the stored delay for a job whose time it lacks.
 """
 
 from __future__ import annotations

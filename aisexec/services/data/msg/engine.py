@@ -1,7 +1,7 @@
 """The message service (SA Forum B.03.01): replicated queues that keep messages until a client reads them.
 
 Every node has all queues and messages, and changes them by operations in the total order.
-docs/protocol/services.md describes the protocol. The modules are:
+The package's docstring describes the protocol. The modules are:
 
     requests, queries, tracking, connection         requests of local clients
     held_requests, recall, results                  their wait for quorum, and their answers

@@ -3,6 +3,27 @@
 Snapshots and each `NamedReport` have named fields (named_fields.py). The other messages use the four
 general-purpose fields of the header, and several of them share a function number. This module is the only one
 that knows which field carries what.
+
+Every message except STATE needs safe delivery, and carries the digest of its sender's amf.conf. A text has at
+most 200 bytes.
+
+* A message of an unknown kind, or a `NotifyAgents` with an unknown operation, is logged and acts as
+  `Continue`. A member that knows the message runs the scheduler after it, so the others must do the same.
+* A `FitnessReport` has a kind of its own while a `drain` check fails.
+* In a message with named fields, the header's last word gives the size of the payload's end. That end holds
+  the report's name, a space and a JSON object.
+* A snapshot entry has two 16-bit sizes, such an object, and its text in UTF-8. The text stays outside the
+  object, so that it needs no escapes.
+* In a `LeftoverReport`, a program's key with agent 1 has the hash of an added service that must wait for the
+  leftover.
+* `ReleaseUnit`, `ShutdownAnnounced` and `ServicesStopped` are sent only if all members have a ledger. The
+  last two count whatever their digest is.
+* `QueryPositions`, `PositionQueried`, `TargetLevel`, `MoveOverdue` and `NodeDisks` are sent only if all
+  members know them. `NodeDisks` also waits until a node has a mount that no lease ends.
+
+STATE is the state exchange (cluster/sync.py). Its announcement has the member's digest, and its entries are a
+snapshot of the table. The table with the newest quorate ring wins. Ties go to the commonest amf.conf, then to
+the most members, then to the lowest node id. A table without services loses to any table that has some.
 """
 
 from __future__ import annotations
