@@ -16,6 +16,7 @@ from tests.harness.config_file import Settings
 from tests.harness.inside import bound_to, inside
 from tests.harness.node import TIMEOUT
 from tests.harness.pages import ROOT, blocks
+from tests.harness.shared.cluster.manual_examples import without_stand_ins
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
@@ -143,7 +144,7 @@ def test_leader_loop_becomes_a_candidate_again_after_a_stopped_change(cluster):
 
     names = {"schedule": schedule}
     with inside(cluster[1]):
-        exec(example("locks.md", "schedule()"), names)
+        exec(without_stand_ins(example("locks.md", "schedule()")), names)
     assert tokens[0] < tokens[1]
 
 

@@ -13,15 +13,12 @@ import pytest
 from libais.limits import ANSWER_MARGIN
 from tests.harness.config_file import Settings
 from tests.harness.pages import blocks
-from tests.harness.shared.cluster.manual_examples import python
+from tests.harness.shared.cluster.manual_examples import python, without_stand_ins
 from tests.harness.wait import wait_until
 
 TIMEOUT = 90.0
 
 LOOP = re.compile(r"^\s*(while|(async )?for) ", re.M)
-
-PLACEHOLDER = re.compile(r"^(async )?def (work|publish)\(data\):\n    print\(.*\n", re.M)
-"""An example's stand-in for real work. PRELUDE replaces it with work that the test can hold up."""
 
 NOT_RUN = (
     # These loops end by themselves.
@@ -33,7 +30,6 @@ NOT_RUN = (
 
 PRELUDE = """
 import asyncio, pathlib, sys, threading, time
-from libais import cmap, votequorum
 
 sys.stdout.reconfigure(line_buffering=True)
 directory = pathlib.Path(__file__).parent
@@ -91,7 +87,7 @@ class Example:
         """The manual says that the other loops end with LibraryError."""
         self.is_worker = "cluster.queue(" in block.text
         self.shows_progress = self.reconnects and "wait_lost" not in block.text
-        command = python(block._replace(text=PLACEHOLDER.sub("", block.text)), directory, PRELUDE)
+        command = python(block._replace(text=without_stand_ins(block.text)), directory, PRELUDE)
         self._log = command[-1].with_suffix(".log")
         with self._log.open("w") as log:
             self.process = node.popen(command, stdout=log, stderr=log)

@@ -10,13 +10,12 @@ import pytest
 import libais
 from tests.harness.inside import inside
 from tests.harness.pages import blocks
-from tests.harness.shared.cluster.manual_examples import python
+from tests.harness.shared.cluster.manual_examples import python, without_stand_ins
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0
 
 WORKER = re.compile(r"^\s*(while not stopping|(async )?for (job|first) in )", re.M)
-PLACEHOLDER = re.compile(r"^(async )?def (work|publish)\(data\):\n    print\(.*\n", re.M)
 
 PRELUDE = """
 import asyncio, pathlib, sys, time
@@ -50,7 +49,7 @@ def test_workers_survive_a_write_without_a_result(new_cluster, tmp_path):
     found = [block for block in blocks() if block.language == "python" and WORKER.search(block.text)]
     assert len(found) >= 5
     for number, block in enumerate(found):
-        text = re.sub(r'queue\("\w+"', f'queue("jobs-{number}"', PLACEHOLDER.sub("", block.text))
+        text = re.sub(r'queue\("\w+"', f'queue("jobs-{number}"', without_stand_ins(block.text))
         text = text.replace("range(1000)", "range(1)")
         with inside(node), libais.connect(timeout=TIMEOUT) as connection:
             connection.queue(f"jobs-{number}").put(b"job")

@@ -223,7 +223,7 @@ def test_services(site: Site) -> None:
     page.end()
 
     page = Page("programming/locks", site)
-    assert not page.left  # its only command is a crontab line
+    assert not page.left  # test_cron.py runs its crontab
     on(site, "alpha", "aisctl lock run --no-wait nightly-report -- true")
 
 

@@ -85,7 +85,9 @@ def run(name: str, command: Sequence[str], no_wait: bool, timeout: float | None,
     fencing token. With --json, one line of JSON follows the command's own output.
 
     \b
-    With this line in the crontab of every node, the report runs on one of them:
+    With these lines in /etc/cron.d/nightly-report on every node, the report runs
+    on one of them. In `crontab -e`, omit the field `root`.
+      PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
       0 3 * * *  root  aisctl lock run --no-wait nightly-report -- /usr/local/bin/report
 
     \b
