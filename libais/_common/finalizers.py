@@ -2,6 +2,14 @@
 
 The interrupted call may hold any mutex, so nothing here waits for one.  A call that cannot be postponed,
 because its caller needs the result, ends in `refuse_if_interrupting`.
+
+* A postponed write copies its data, so the finalizer may clear it.  It fails if a lock of the interrupted
+  thread or task is lost.  A slow call, such as a `put` into a full queue, delays those behind it.
+* After a failed write, each later `ack` of the same finalizer becomes a `nack`.  The generators and
+  coroutines that one collection ends count as one finalizer.
+* Closing an object or its connection first waits for its postponed writes, and so does releasing a lock that
+  they were made under.  `libais.timeout` shortens that wait.
+* At exit, each write gets its usual timeout, or about 30 s if it has none.  One that is given up is logged.
 """
 
 from __future__ import annotations

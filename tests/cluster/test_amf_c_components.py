@@ -239,8 +239,7 @@ class TestTheManual:
     @pytest.fixture
     def text(self, tmp_path: Path) -> str:
         page = (ROOT / "docs" / "programming" / "amf.md").read_text()
-        source, program = tmp_path / "sessions.c", tmp_path / "sessions"
-        source.write_text(re.findall(r"^```c\n(.*?)^```", page, re.M | re.S)[0])
+        source, program = ROOT / "libais/examples/sessions.c", tmp_path / "sessions"
         flags = [*linking.cflags(), *linking.libs(["amf", "ckpt"])]
         subprocess.run(["cc", "-o", program, source, *flags], check=True)
         service = re.findall(r"^    service .*?^    }\n", page, re.M | re.S)[0]

@@ -24,10 +24,6 @@ RUN_TIME = 2.0
 """Seconds for which a program that never exits must run without an error, not counting its imports."""
 
 
-AMF_HEADER = "saAmf.h"
-"""Examples with this header must be started by AMF; tests/cluster/test_amf_story.py runs them."""
-
-
 def compiled(block: Block, directory: Path) -> list[str | Path]:
     program = directory / f"{block.page.stem}{block.line}"
     flags = [*linking.cflags(), *linking.libs(), "-pthread", "-Wall", "-Werror"]
@@ -67,7 +63,7 @@ def test_examples_run_without_errors(new_cluster: NewCluster, tmp_path: Path) ->
         """Run the page's examples in order, because later ones use the state that earlier ones leave."""
         found = []
         for block in blocks([page]):
-            if block.language in make and AMF_HEADER not in block.text:
+            if block.language in make:
                 output = failure(node, make[block.language](block, tmp_path))
                 found += [f"{block}\n{output}"] if output else []
         return found

@@ -24,6 +24,7 @@ from libais.errors import (
     NotExistError,
     QueueFullError,
 )
+from tests.harness.shared.cluster.manual_examples import without_stand_ins
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
@@ -51,7 +52,7 @@ def handle(shared_node):
 
 
 def test_worker_of_the_manual_survives_a_database_that_is_away_for_three_seconds(cluster, handle):
-    examples = re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.S)
+    examples = re.findall(r"```python\n(.*?)```", without_stand_ins(PAGE.read_text()), re.S)
     (program,) = (one for one in examples if "nack()" in one and "thumbnails" in one)
     sent, done, back_at = [b"%02d" % number for number in range(50)], [], []
 
@@ -71,7 +72,7 @@ def test_worker_of_the_manual_survives_a_database_that_is_away_for_three_seconds
 
 
 def test_example_of_the_manual_makes_a_job_unique_and_cancels_it(cluster):
-    examples = re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.S)
+    examples = re.findall(r"```python\n(.*?)```", without_stand_ins(PAGE.read_text()), re.S)
     (program,) = (one for one in examples if "def cancel" in one)
     jobs, done = cluster.queue("unique"), []
     names = {"work": done.append}

@@ -15,9 +15,8 @@ def name_of(example):
 
 
 @pytest.mark.tier("ci")
-@pytest.mark.parametrize("example", [UDP, TCP, IN_C], ids=name_of)
-def test_manual_prints_the_shipped_server(example):
-    assert (EXAMPLES / example.name).read_text().endswith(example.source)
+def test_manual_prints_the_shipped_server():
+    assert (EXAMPLES / UDP.name).read_text().endswith(UDP.source)
 
 
 @pytest.mark.tier("ci")

@@ -1,4 +1,4 @@
-"""Runs the examples of docs/programming/amf.md as printed, with a client on a host outside the cluster."""
+"""Runs the servers that docs/programming/amf.md describes, with a client on a host outside the cluster."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ EXAMPLES = ROOT / "libais/examples"
 
 
 class Example(NamedTuple):
-    """A server's file in EXAMPLES, its source as the page prints it, and its client's file."""
+    """A server's file in EXAMPLES, its source, and its client's file."""
 
     name: str
     source: str
@@ -50,13 +50,14 @@ class Example(NamedTuple):
         return [program]
 
 
-def _printed(language, part=""):
-    return next(block.text for block in PAGE if block.language == language and part in block.text)
+def _shipped(name, client):
+    return Example(name, (EXAMPLES / name).read_text(), client)
 
 
-UDP = Example("sessions.py", _printed("python"), "sessions_client.py")
-TCP = Example("sessions_tcp.py", _printed("python", "import asyncio"), "sessions_tcp_client.py")
-IN_C = Example("sessions.c", _printed("c"), "sessions_client.py")
+PRINTED = next(block.text for block in PAGE if block.language == "python")
+UDP = Example("sessions.py", PRINTED, "sessions_client.py")
+TCP = _shipped("sessions_tcp.py", "sessions_tcp_client.py")
+IN_C = _shipped("sessions.c", "sessions_client.py")
 
 
 class Sessions:

@@ -1,4 +1,8 @@
-"""Keeps a version of a long section for its readers. A copy of the whole section would stall the daemon."""
+"""Keeps a version of a long section for its readers. A copy of the whole section would stall the daemon.
+
+A large read thus returns the version with which it began, and delays no writer. It keeps only the sections
+that it reads, unless their ids exceed a megabyte, with 32 bytes added for each.
+"""
 
 from __future__ import annotations
 
