@@ -6,6 +6,7 @@ cron runs in private namespaces. It sees only the test's jobs, and an `aisctl` t
 from __future__ import annotations
 
 import shlex
+import shutil
 import subprocess
 import textwrap
 from pathlib import Path
@@ -55,6 +56,8 @@ def test_help_prints_the_manuals_lines() -> None:
 def test_cron_runs_the_job_under_its_lock(sbin: str, tmp_path: Path) -> None:
     if reason := debian.missing():
         pytest.skip(reason)
+    if shutil.which("aisctl", path="/usr/local/sbin:/usr/local/bin:/usr/bin"):
+        pytest.skip("cron would find this machine's own aisctl")
     (package,) = debian.downloaded("12", "fresh", "cron").glob("cron_*.deb")
     subprocess.run(["dpkg-deb", "--extract", package, tmp_path / "cron"], check=True)
     (tmp_path / "layers").mkdir()
