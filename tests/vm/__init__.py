@@ -1,1 +1,1 @@
-"""Tests in virtual machines, for what needs a kernel of its own: see docs/internals/vm-lab.md."""
+"""Tests in virtual machines, for what needs a kernel of its own: see tests/vm/README.md."""

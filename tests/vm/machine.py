@@ -159,7 +159,7 @@ class Guest:
         assert self.is_up, f"{self} is off:\n{self.log()[-2000:]}"
 
     def cut_power(self) -> None:
-        """Switch the guest off at once. It loses what it has not flushed: see docs/internals/vm-lab.md."""
+        """Switch the guest off at once. It loses what it has not flushed: see tests/vm/README.md."""
         with self._power:
             if self._qemu is None or self._channels is None:
                 return

@@ -1,6 +1,9 @@
 """The sequence for durable state: two nodes are lost in turn beside a bad disk, and both return.
 
 The operator then follows the status and docs/operating/durable-state.md, but cannot repair the disk.
+
+The second node goes on writing before it is lost. The defect is on any node, and begins before or after those
+writes. Every acknowledged key must remain, unless damage has hit its only copy.
 """
 
 import json

@@ -1,6 +1,10 @@
 """Check that every blocking AIS call gets a response, and that no client gets an unsolicited one.
 
 A call may still wait if the running nodes lack quorum, or if an absent node may have newer durable state.
+
+The latter needs a possible quorum that avoids all intact disks. With `wait_for_all`, each node's own quorum
+counts. A checkpoint call may wait for quorum, or for a missing checkpoint, only in a ring that may lack
+quorum. With quorum, the cluster gets the time of that wait to settle.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
 """Check that a node whose shutdown takes quorum away leaves only after the members' services have stopped.
 
 The check uses what the members' guards really run, and not what the table or the leaving node says.
+
+It judges a shutdown from an intact ring, unless the simulator has cut its wait short. It exempts a service
+whose stop has failed, and the nodes that are mismatched or in maintenance. A quorum device's vote counts only
+if a remaining node's device casts it.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@ in their files, it has one charter.
 
 `standing` says which rings may have to wait for a fence or an operator. The only other exception is that
 a change of the charter lasts until the members with a ledger cover, and until their files agree.
+
+With `wait_for_all`, each node's own quorum counts.
 """
 
 from __future__ import annotations

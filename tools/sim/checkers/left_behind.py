@@ -1,6 +1,8 @@
 """Check that the AIS services leak no state after all clients have exited and all timers have expired.
 
 Checkpoints with unlimited retention, and event channels that were not unlinked, may remain.
+
+A ring may still wait only without quorum, or if some quorum could avoid all intact disks.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The only excuse is a machine that was paused and that no fence has to power off. No lease can stop such a
 machine in time. Violations are reported as "lock exclusion" or "one active".
+
+The check also covers `two_node_takeover` with required fencing, and a service that is renamed by restarting
+nodes.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """Check that all nodes' reference counts of checkpoints and event channels match the open handles.
 
 The counts are compared after the faults have ended and before the clients exit.
+
+A ring may still wait only without quorum, or if some quorum could avoid all intact disks.
 """
 
 from __future__ import annotations

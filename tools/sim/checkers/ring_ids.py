@@ -3,6 +3,8 @@
 A ring's sequence number is persisted before the ring is installed, and it increases across a node's
 incarnations. A node that has lost its state directory must not reuse an id as representative either. Only
 a power cut that takes back the representative's last writes of the number allows reuse.
+
+A reboot before a full or hanging disk has taken those writes counts as such a power cut.
 """
 
 from __future__ import annotations

@@ -2,6 +2,13 @@
 
 The inputs are the configured votes, the members of each ring, the quorum server's decisions and the lost
 disks. What a service believes about absent nodes is not an input.
+
+No checker demands a takeover or the release of locks if fencing is required and the absent node was put in
+maintenance. Nor does any demand a takeover from a quorum that rests on an empty disk, whether that was
+replaced or had not been written yet.
+
+If nodes are absent at the end, the run lasts until their leases have expired. It also waits for the default
+stop timeout if a daemon has reloaded before it could read its agents' metadata.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """Check that a correct transitional configuration precedes each regular one (EVS, section 2).
 
 Its members are the nodes that move from the same regular configuration directly to the same next one.
+
+A node whose ring id a power cut has taken back may reboot within the token timeout. The other members may
+then take it to come from their ring.
 """
 
 from __future__ import annotations

@@ -2,6 +2,13 @@
 
 One partition has the arbiter's vote. Another partition gets it only after every previous holder has released
 it, has disconnected or has timed out.
+
+Like corosync-qdevice, a device does not vote in a new ring before the arbiter has replied. A shutdown or
+restart stops the device after the daemon, as systemd does with aisexec's drop-in.
+
+With `qnetd=1`, and in rehearsals, the arbiter waits until the connected members of each ring have reported
+that ring, notices a closed connection at once, and prefers the partition that had the vote. Otherwise it
+decides at once and prefers the lowest node id, so that the vote moves more often. Seeds draw both kinds.
 """
 
 from __future__ import annotations

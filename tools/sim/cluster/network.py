@@ -1,4 +1,8 @@
-"""The virtual network, its injected faults, and the clock of a run."""
+"""The virtual network, its injected faults, and the clock of a run.
+
+A daemon can block in the middle of a turn, for example to wait for a client's next request. Its stack is then
+kept in a greenlet while another greenlet runs the rest of the cluster (`Network.park`).
+"""
 
 from __future__ import annotations
 

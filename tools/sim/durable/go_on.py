@@ -2,6 +2,8 @@
 
 That state is the newest that any sample has found on a member's disk. Its acknowledged writes must be on the
 disks of the resumed cluster, in the checkpoints and queues of its nodes, and in what clients read.
+
+If `go-on` gives up a disk with newer data, this checker replaces those that allow no loss, for that run.
 """
 
 from __future__ import annotations

@@ -1,4 +1,20 @@
-"""The phases of a run with an operator: the plan, the recovery, the trial, and the recovery from that."""
+"""The phases of a run with an operator: the plan, the recovery, the trial, and the recovery from that.
+
+1. Recovery. The operator first gives the daemons time to notice a lost member or a full disk. The operator
+   then reads `aisctl status --json` until it stops changing, and takes the first next step that is possible.
+   This repeats until the services run, all locks are granted and the store accepts a write. If a node without
+   quorum advises starting a destroyed node, the operator reads the status again after `amf.boot_time`. If a
+   majority runs with intact disks after plain failures, the operator takes no step at all, unless the plan
+   has a replicated database.
+2. Trial. If any server's status says "healthy", an active node is disconnected for 1.5 s. Then the operator
+   asks `what-if`, and that node is destroyed. A degraded cluster has this trial too, if `what-if` predicts a
+   failover.
+3. Recovery from that loss.
+
+The checkers are those in `WITH_OPERATOR` (checkers/registry.py). Commands that run programs or use the state
+directory are not available. A backup and its restore therefore share only the file format with `aisctl
+state`, and an advised `fence-test` is skipped.
+"""
 
 from __future__ import annotations
 

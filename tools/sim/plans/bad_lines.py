@@ -1,4 +1,13 @@
-"""Draws lines that lose single datagrams, or that never pass long frames."""
+"""Draws lines that lose single datagrams, or that never pass long frames.
+
+In the profile `lines`, one node's line is bad in one direction for 15 s, and the checker "bad lines" reads
+every status each second.
+
+* With `datagram-loss`, knet carries frames of 60 kB, and the line loses up to 15 % of their datagrams. Every
+  message must reach all nodes within 5 s.
+* With `filter`, the line passes no long frame. Every status must show the stall within 10 s, and none may
+  blame another node.
+"""
 
 from __future__ import annotations
 

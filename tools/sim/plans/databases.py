@@ -1,6 +1,11 @@
 """The profile `database`: a replicated MariaDB or Redis under a writer, with faults of its replication.
 
 Each episode troubles some servers, and then takes a node, a server or the primary's role away.
+
+Replicas get a backlog, a refused or silent link, a stopped SQL thread or a restart by `mysqld_safe`, and
+queries hang or fail. In every fifth plan, a node begins with the previous release. The phases and checkers
+are those of the profile `operator`, of which "held rows" and "needless stops" judge the promotions.
+tests/harness/shared/sim/databases.py offers the same servers to directed tests.
 """
 
 from __future__ import annotations

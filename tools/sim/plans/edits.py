@@ -1,4 +1,13 @@
-"""Draws the plans of the profile `edits`: a first amf.conf, and then edits of it among disturbances."""
+"""Draws the plans of the profile `edits`: a first amf.conf, and then edits of it among disturbances.
+
+The edits use the real `aisctl config apply` and `rollback`, on two or three nodes with or without fencing.
+They rename, split, merge, remove and restore services, move and swap steps, and change `nodes`, `with` and
+`after`. A step may change its spelling as it moves, as from a path to a UUID. The package `edits` has the
+checkers.
+
+Every fifth seed edits two replicated services instead, whose steps are `data1` and `data2`. No checker
+demands a primary there. The files have no AMF-aware services, and name no resource twice.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,13 @@
-"""The profile `operator`: clusters from `aisctl init`, and what their operators do to them."""
+"""The profile `operator`: clusters from `aisctl init`, and what their operators do to them.
+
+The profile tests whether the status is true, and whether its advice repairs the cluster. Most clusters have
+two nodes with a fence, two with a third vote, or three nodes. A plan has up to four episodes: nodes fail, are
+added, removed or reinstalled, a majority is lost, a disk fills up or hangs, a backup is restored, a fence
+device breaks, or maintenance begins. operations/run.py has the phases that follow.
+
+Every fourth seed adds a replicated service with the simulated `mariadb` agent. The operator then waits a
+minute longer for a step, and the checker "lost rows" judges each promotion.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,11 @@
 """Generates the workload of the services other than CPG.
 
 It uses its own random sources, so it does not affect the rest of a plan.
+
+About a third of the general runs include a small workload for one such service. Some plans add queue clients
+to another service's workload, or lock clients to AMF's. The profiles `lck` and `amf` also have scripted
+scenarios that need several well-timed steps. Some of their plans contain nothing else, because other faults
+usually disrupt such scenarios. Only hand-written tests cover a mix of durable and volatile checkpoints.
 """
 
 from __future__ import annotations

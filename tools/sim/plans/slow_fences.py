@@ -1,4 +1,8 @@
-"""Gives a share of the plans with fencing a device that needs seconds."""
+"""Gives a share of the plans with fencing a device that needs seconds.
+
+Such a plan has a line like `fence seconds=12 reboot=1 delay=14`. Its device acts although its agent was
+killed, and refuses an `on` until then. The run's deadlines grow by the device's time.
+"""
 
 from __future__ import annotations
 

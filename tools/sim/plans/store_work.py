@@ -2,6 +2,8 @@
 
 The store is weakest while calls are under way at a fault, and just after a ring has formed. The clients work
 at those times, and further faults are aimed there.
+
+The clusters and faults come from the profiles `world`, `power`, `jobs`, `reunions` and `crashes`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""The profile `survivals`: clusters from `aisctl init`, and only disturbances that their services survive."""
+"""The profile `survivals`: clusters from `aisctl init`, and only disturbances that their services survive.
+
+The clusters have two or three nodes, with or without fencing, and run knet with the timers of their files.
+They have virtual IPs, units, programs, agents, disks and replicas, and each node holds a lock.
+checkers/survivable.py lists the disturbances, and the checker "needless stops" judges them.
+"""
 
 from __future__ import annotations
 

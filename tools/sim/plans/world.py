@@ -3,6 +3,12 @@
 A seed draws a cluster and switches each kind of event on or off (swarm testing). The plan is then a series of
 episodes, most of which last long enough for rings to form and leases to expire. The generator tracks which
 nodes it has stopped, so that each event makes sense when it happens.
+
+The clusters mix quorum options, weighted votes, unequal timeouts, fence levels and voters that run corosync.
+The events include power cuts that take ring ids back, a lost state directory, long maintenance, commands on
+both sides of a partition, and `confirm-off` for a node that is off. Clients compete for locks, run cron jobs,
+and use durable checkpoints and queues. `two_node_takeover` without a fence and clusters without a quorum
+provider promise nothing, and are not drawn.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 A command counts once every member of its ring has received it. It must then be in force at the end, if the
 cluster has quorum and one of those members runs with the disk that it had.
+
+Conversely, every lock and every maintenance must have been commanded.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Checks that every member's history has what the machines have done, and that the histories are equal."""
+"""Checks that every member's history has what the machines have done, and that the histories are equal.
+
+It judges the nodes that run at the end, unless a history has reached a limit.
+"""
 
 from __future__ import annotations
 

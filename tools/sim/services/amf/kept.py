@@ -1,4 +1,7 @@
-"""Checks that, with `two_node`, the loss of one node stops no service on the other."""
+"""Checks that, with `two_node`, the loss of one node stops no service on the other.
+
+Only services that are locked or have a unit on a node in maintenance are exempt.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Checks that no component is stopped on a node in maintenance, and that no such node is fenced."""
+"""Checks that no component is stopped on a node in maintenance, and that no such node is fenced.
+
+The check applies unless every command for that node's maintenance is still unacknowledged.
+"""
 
 from __future__ import annotations
 

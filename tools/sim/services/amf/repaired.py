@@ -2,6 +2,10 @@
 
 A service in maintenance is exempt too. Any other runs again with a standby, and a replica that is certainly
 current is promoted.
+
+A service may lack a primary only if the history leaves room for a newer record on a node that cannot run it
+or has other definitions (promotable.py). A unit's failure is taken from the node's table. With `qnetd=1`, a
+current node that has only lost its peer must have a primary.
 """
 
 from __future__ import annotations

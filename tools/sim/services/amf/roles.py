@@ -3,6 +3,9 @@
 A component is active from its ACTIVE callback until it acknowledges another role or dies. AMF cannot stop an
 externally started component that hangs, so for those the check is only that they get time to stop, and only
 within one ring.
+
+A component does not count as active while its machine is paused, but it must not continue once it is
+replaced.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Checks that a node restarts a failed service that it still holds, whether or not it has quorum."""
+"""Checks that a node restarts a failed service that it still holds, whether or not it has quorum.
+
+It judges only services with several steps, and only before the first maintenance command. It exempts pauses,
+and a service whose stop has been made to fail on that node.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 Two partitions thus cannot resume from different states: one would lack the other's acknowledged writes. Nor
 does any node, with or without writable state, answer a read as if an acknowledged section did not exist.
+
+A write may be lost only after an unlink or the retention time of the same checkpoint.
 """
 
 from __future__ import annotations

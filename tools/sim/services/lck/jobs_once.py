@@ -1,4 +1,7 @@
-"""Checks that a cron job scheduled on all nodes runs on exactly one, even if their clocks differ."""
+"""Checks that a cron job scheduled on all nodes runs on exactly one, even if their clocks differ.
+
+The job must run if its ring can grant the lock.
+"""
 
 from __future__ import annotations
 

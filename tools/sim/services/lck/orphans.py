@@ -1,4 +1,7 @@
-"""Checks that an orphan lock stays held until it is purged."""
+"""Checks that an orphan lock stays held until it is purged.
+
+It may be lost only if a ring has quorum without any node that has it.
+"""
 
 from __future__ import annotations
 

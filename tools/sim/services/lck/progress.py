@@ -1,6 +1,8 @@
 """Checks that waiting lock requests are granted once all faults have healed.
 
 At the end, a ring with nothing to wait for grants, and no client waits for a free lock.
+
+A ring may withhold grants only while it may have to wait for quorum or for an absent node.
 """
 
 from __future__ import annotations

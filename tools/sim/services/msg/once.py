@@ -5,6 +5,8 @@ A message may be delivered again only if its reader's node was separated from th
 A durable queue may redeliver on the same node, because the majority's state wins.
 With the defaults, a message survives while a member of its sender's last ring with quorum does. With
 `guarantee: agreed` it may be lost with its sender's node, and with `partition: go` with its partition.
+
+A reader that dies may lose one message of its own queue.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """Checker: after a power cut, each acknowledged message of a durable queue is still queued or was read.
 
 With `removal: first`, a message that was read never reappears.
+
+A reader that dies may lose one message of its own queue.
 """
 
 from __future__ import annotations
