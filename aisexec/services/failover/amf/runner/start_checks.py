@@ -2,6 +2,12 @@
 
 A round has the guard run one command at a time: the inspector (aisexec.config.inspection), and then the
 agents' `validate-all`. The commands take no slot and belong to no service, so no action waits for them.
+Any other action of a step cancels its validation. A command that times out degrades the service, and the next
+one waits until its process is gone. A round takes about 0.2 CPU seconds with 5 systemd units, and 10 ms for
+each further one, plus each `validate-all`.
+
+aisexec.config.types.prerequisites decides what is skipped. aisexec.config.unit_inspection checks the units,
+and falls back on their files if systemd is slow or a node has many units.
 """
 
 from __future__ import annotations
