@@ -227,7 +227,7 @@ def test_backup(site):
 def test_exporter_and_users_with_rights_need_no_file(site):
     alpha = site.machines["alpha"]
     start(site)
-    page = Page("monitoring", site)
+    page = Page("alerts", site)
     page.add_to_copy("rights {\n    order: alice\n    lock: alice\n}\nuidgid {\n    uid: bob\n}\n", "alpha")
     apply(page)
     page.type("systemctl enable --now aisexec-exporter", "alpha")

@@ -119,10 +119,12 @@ def test_status_commands(site: Site) -> None:
 
 
 def test_monitoring(site: Site) -> None:
-    page = Page("monitoring", site)
+    page = Page("alerts", site)
     page.type("systemctl enable --now aisexec-exporter", SERVERS)
     page.type("aisexec-exporter report", "alpha", see="monitoring started")
     page.skip("ssh -L", "needs a browser: tests/cluster/test_page.py")
+    for command in ("aisctl config apply", "aisctl alert test"):
+        page.skip(command, "is run by test_services")
     page.end()
 
     page = Page("quorum", site)
@@ -216,7 +218,6 @@ def test_services(site: Site) -> None:
     site.machines["alpha"].path("/root/amf.conf").write_text(f"alert = /bin/true\n{amf}")
     page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes"})
     page.type("aisctl alert test", "alpha")
-    page.end()
 
     page = Page("rehearsing", site)
     page.type("aisctl rehearse", "alpha", see="scenarios simulated")

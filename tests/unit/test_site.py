@@ -42,7 +42,7 @@ SEARCHES = {
     "qdevice": "operating/quorum-device",
     "watchdog": "operating/fencing",
     "DRBD": "operating/storage",
-    "Prometheus": "operating/monitoring",
+    "Prometheus": "operating/alerts",
     "restore backup": "operating/backup",
     "failback": "operating/placement",
     "no quorum": "operating/troubleshooting",
