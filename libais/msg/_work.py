@@ -284,6 +284,7 @@ class WorkQueue(WorkCalls):
         """Return the next job.  While `prefetch` jobs are unacknowledged, no further one arrives.
 
         If the caller has waited 30 seconds for its own jobs, the oldest stops counting, with a warning.
+        Jobs that have a time limit or are in a `keep` block always count.
         timeout: seconds to wait for a job; None waits indefinitely, and 0 takes only a job that is queued.
         On timeout, raises EmptyError, NoQuorumError, or TimedOutError while durable state is unavailable.
         Raises CancelledError if the queue is closed meanwhile.
@@ -417,7 +418,8 @@ class WorkQueue(WorkCalls):
         if due > now:
             return min(due, collections.due, now + stall_time)
         can_uncount = self._feature_level >= CAN_UNCOUNT
-        remedy = self._uncount_oldest() if can_uncount else self._reject_oldest()
+        tag = self._oldest_skipped()
+        remedy = None if tag is None else self._uncount(tag) if can_uncount else self._reject(tag)
         if remedy is None:
             return now + _STALL_RETRY
         self._warn(
@@ -425,26 +427,32 @@ class WorkQueue(WorkCalls):
         )
         return now + stall_time
 
-    def _uncount_oldest(self) -> str | None:
+    def _oldest_skipped(self) -> int | None:
+        """Return the tag of the oldest counted job that the program may never settle.
+
+        A job in a `keep` block is running, and one with a time limit makes room by itself.  So `prefetch`
+        bounds the jobs of a program that passes them to other threads or tasks.
+        """
+        if self._has_ack_timeout:
+            return None
+        kept, jobs = set(self._kept.values()), self._unsettled
+        return next((tag for tag in jobs.counted() if tag not in kept and jobs[tag].has_limit is None), None)
+
+    def _uncount(self, tag: int) -> str | None:
         """Make room for one more job.  Return what was done, or None if that is not possible now."""
-        counted = self._unsettled.counted()
-        if len(self._unsettled) - len(counted) >= UNCOUNTED_MAX:
+        if len(self._unsettled) - len(self._unsettled.counted()) >= UNCOUNTED_MAX:
             what = f"{self._what}: get: the worker holds {len(self._unsettled)} unacknowledged jobs"
             raise NoResourcesError(what, advice=_SETTLE_ADVICE)
-        if not self._send(WorkRequest.UNCOUNT, 0, 0, TAG.pack(counted[0])):
+        if not self._send(WorkRequest.UNCOUNT, 0, 0, TAG.pack(tag)):
             return None
-        self._unsettled[counted[0]].is_counted = False
+        self._unsettled[tag].is_counted = False
         return "the oldest no longer counts"
 
-    def _reject_oldest(self) -> str | None:
-        """Like `_uncount_oldest`, for a daemon of 1.13.0.  It spares jobs with `keep` or a time limit."""
-        kept = set(self._kept.values())
-        tags = [tag for tag, job in self._unsettled.items() if tag not in kept and job.has_limit is None]
-        if self._has_ack_timeout or not tags:
+    def _reject(self, tag: int) -> str | None:
+        """Like `_uncount`, for a daemon of 1.13.0."""
+        if not self._send(WorkRequest.SETTLE, 0, WorkOutcome.REJECTED, TAG.pack(tag)):
             return None
-        if not self._send(WorkRequest.SETTLE, 0, WorkOutcome.REJECTED, TAG.pack(tags[0])):
-            return None
-        del self._unsettled[tags[0]]
+        del self._unsettled[tag]
         return "the oldest returns to its queue, since this node's daemon is older than aisexec 2.0.0"
 
     def _fail_dropped(self) -> bool:
@@ -570,6 +578,7 @@ class WorkQueue(WorkCalls):
     def _note_limit(self, tag: int, has_limit: bool | None) -> None:
         if (held := self._unsettled.get(tag)) is not None:
             held.has_limit = has_limit
+            held.stalled_at = math.inf  # the program is still working on the job
 
     def _begin_keeping(self, job: Job, block: object, timeout: float | None) -> Steps[None]:
         self._kept[block] = job._tag

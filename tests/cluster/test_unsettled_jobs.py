@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import copy
 import gc
 import itertools
@@ -358,6 +359,29 @@ def test_running_job_of_another_thread_or_task_keeps_counting(open_queue, short_
     with ThreadPoolExecutor(1) as pool:
         pool.submit(assert_none_arrives, jobs, 3 * STALL).result()
     job.ack()
+
+
+@pytest.mark.parametrize("sign", ["ack_timeout", "extend", "keep"])
+def test_prefetch_bounds_the_long_jobs_that_a_worker_passes_on(open_queue, short_stall, sign):
+    jobs = open_queue(ack_timeout=10 * TIMEOUT if sign == "ack_timeout" else None)
+    jobs.put_many([b"running", b"next"])
+    job = jobs.get(TIMEOUT)
+    if sign == "extend":
+        job.extend(10 * TIMEOUT)
+    with job.keep() if sign == "keep" else contextlib.nullcontext():
+        assert_none_arrives(jobs, 3 * STALL)
+    job.ack()
+    jobs.get(TIMEOUT).ack()
+
+
+def test_skipped_job_stops_counting_beside_an_older_one_that_is_kept(open_queue, short_stall):
+    jobs = open_queue(prefetch=2)
+    jobs.put_many([b"kept", b"skipped", b"next"])
+    kept, skipped = jobs.get(TIMEOUT), jobs.get(TIMEOUT)
+    with kept.keep():
+        following = jobs.get(TIMEOUT)
+        assert jobs._link.current()._unsettled.counted() == [kept._job._tag, following._job._tag]
+    jobs.ack_many([kept, skipped, following])
 
 
 def test_threads_that_have_each_skipped_an_ack_do_not_wait_forever(open_queue, short_stall):
