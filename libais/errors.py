@@ -21,8 +21,8 @@ class CsException(Exception):
     advice: str = ""
 
     def __init_subclass__(cls) -> None:
-        if "code" in vars(cls):  # a subclass that inherits its code must not replace its parent
-            _CLASSES[cls.code] = cls
+        if "code" in vars(cls):  # the first class with a code stands for it
+            _CLASSES.setdefault(cls.code, cls)
 
     def __init__(self, what: str, *, code: int | None = None, advice: str | None = None) -> None:
         """Create the error for the call `what`.  `code` and `advice` override the class's defaults."""
@@ -113,9 +113,13 @@ class NotExistError(CsException):
     advice = "the named object does not exist, or this handle has not joined it"
 
 
-class LockLostError(NotExistError):
-    """Another program may hold the lock."""
+class LockLostError(CsException):
+    """Another program may hold the lock.
 
+    It is no NotExistError, because a handler for a missing section or queue must not hide the loss.
+    """
+
+    code = CsError.NOT_EXIST
     advice = "stop using what the lock protects, then acquire it again"
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import gc
 
 import pytest
@@ -11,7 +12,7 @@ from libais._common import send_check
 from libais._common.changes import run_change
 from libais._common.held_locks import held_locks, locks_in
 from libais._common.owners import current_owner
-from libais.errors import LockLostError
+from libais.errors import LockLostError, NotExistError, error_class
 from libais.lck import Lock, Mode
 from tests.harness.function_calls import function_calls
 
@@ -77,6 +78,15 @@ def test_change_is_stopped_by_a_lock_that_was_acquired_after_an_earlier_change()
     handle.acquire()._set_lost()
     with pytest.raises(LockLostError, match="lock '1' is lost"):
         run_change("put", send)
+
+
+def test_handler_for_a_missing_object_does_not_hide_a_lost_lock():
+    lock = Handle().acquire()
+    lock._set_lost()
+    with pytest.raises(LockLostError), contextlib.suppress(NotExistError):
+        run_change("unlink", send)
+    held_locks.remove(lock)
+    assert error_class(LockLostError.code) is NotExistError
 
 
 def test_locks_of_one_handle_do_not_keep_another_alive():
