@@ -2,6 +2,7 @@
 
 import pytest
 
+import libais.kv
 from aisexec.services.data.kv import engine
 from aisexec_ipc import kv
 from aisexec_ipc.state_keys import COPYING
@@ -45,6 +46,15 @@ def test_only_the_lease_of_the_key_remains():
     assert leases(cluster) == (FIRST,)
     assert ask(write(SECOND)).total == 1
     assert leases(cluster) == (SECOND,)
+
+
+@pytest.mark.usefixtures("store_client")
+def test_new_key_is_written_once_in_a_process_that_has_imported_the_library():
+    """The library makes a result without keys false."""
+    ask = Servers().clients[1].ask
+    assert not libais.kv.Found(1, 0, ())
+    assert ask(write(FIRST)).total == 0
+    assert [entry.version for entry in ask(kv.Range(b"k")).entries] == [1]
 
 
 @pytest.mark.usefixtures("store_client")
