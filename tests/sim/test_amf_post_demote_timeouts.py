@@ -2,6 +2,7 @@
 
 import pytest
 
+from aisexec.services.failover.amf.positions.mariadb import RELAY_LOG_QUERY
 from tests.conftest import variant
 from tests.golden.failover.script import perform
 from tests.golden.failover.transcript import Phase
@@ -80,3 +81,23 @@ def test_action_of_another_agent_is_not_repeated(world):
     lose_primary(world, "Stateful")
     assert calls(world).count("post-demote") == 1
     assert "promote" in calls(world)
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("applied", [899, 900])
+def test_replica_that_has_applied_all_is_promoted_although_no_attempt_ends(world, applied):
+    """The real agent never ends the action beside MySQL 8.0.26, nor a repetition beside any server."""
+    lose_primary(world)
+    columns = {5: "bin.000002", 6: "900", 9: "bin.000002", 21: str(applied)}
+    output = "status\n" + "\t".join(columns.get(place, "") for place in range(50))
+    kernel = world.node("node2").guard.kernel
+    usual = kernel.find_program
+
+    def find_program(process):
+        is_query = process.argv[-1].endswith(RELAY_LOG_QUERY)
+        return (lambda process: process.finish(0.1, 0, output)) if is_query else usual(process)
+
+    kernel.find_program = find_program
+    play(world, f"run {TIMEOUT}")
+    assert ("promote" in calls(world)) == (applied == 900)
+    assert calls(world).count("post-demote") == (2 if applied == 900 else 3)

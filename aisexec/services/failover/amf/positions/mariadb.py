@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from aisexec.config.types.cluster import OCF_ROOT
 from aisexec.services.base.programs import Command
 from aisexec.services.failover.amf.positions.types import (
     END,
@@ -41,11 +42,29 @@ The row `uptime` has the time of the server's start. Both of its terms use the t
 began, so it is exact, and a step of the clock does not change it.
 """
 
+RELAY_LOG_QUERY: Final = "select 'status'; show slave status"
+"""MySQL understands this, too. The first row keeps an empty first column from being stripped."""
+
+AGENTS_LIBRARY: Final = f"{OCF_ROOT}/lib/heartbeat/mysql-common.sh"
+
+WITH_DEFAULT_SOCKET: Final = r"""
+found=$(sed -n 's/^\s*OCF_RESKEY_socket_default="\(.*\)"$/\1/p' "$1" 2>/dev/null)
+socket=${found##*
+}
+shift
+exec "$@" --socket="${socket:-/var/run/mysqld/mysqld.sock}"
+"""
+"""Adds the agents' default socket, which distributions patch. Their library names the one for Linux last."""
+
 # The columns of `show slave status`. MariaDB only appends new ones. With their names, the output of a server
 # that has an error could exceed what the guard keeps.
 MASTER_HOST: Final = 1
+MASTER_LOG_FILE: Final = 5
+READ_MASTER_LOG_POS: Final = 6
+RELAY_MASTER_LOG_FILE: Final = 9
 SLAVE_IO_RUNNING: Final = 10
 SLAVE_SQL_RUNNING: Final = 11
+EXEC_MASTER_LOG_POS: Final = 21
 LAST_IO_ERRNO: Final = 34
 LAST_SQL_ERRNO: Final = 36
 GTID_IO_POS: Final = 43
@@ -141,6 +160,7 @@ def command(variables: Mapping[str, str]) -> Command:
     """Return the query, with the client, socket and account that the agent uses for replication."""
     client, *options = _client(variables)
     argv = (
+        *_socket_prefix(variables),
         client,
         "--no-defaults",  # an option file could replace the password, or change the output
         *(word for word in options if "defaults" not in word.partition("=")[0]),
@@ -152,12 +172,13 @@ def command(variables: Mapping[str, str]) -> Command:
     return Command(argv, env, keeps=False, input=QUERY, last_line=END)
 
 
-def agents_command(variables: Mapping[str, str]) -> Command:
+def agents_command(variables: Mapping[str, str], query: str = QUERY) -> Command:
     """Return the query with the agent's option files and TLS, which an account with `REQUIRE SSL` needs.
 
     The client prompts for the password, because an option file outranks the environment. So it answers once.
     """
-    argv = *_client(variables), "--password", *_arguments(variables), "--execute=" + QUERY
+    options = "--password", *_arguments(variables), "--execute=" + query
+    argv = *_socket_prefix(variables), *_client(variables), *options
     return Command(argv, {}, keeps=False, input=variables.get("OCF_RESKEY_replication_passwd", "") + "\n")
 
 
@@ -165,9 +186,16 @@ def _client(variables: Mapping[str, str]) -> list[str]:
     return variables.get("OCF_RESKEY_client_binary", "").split() or ["mysql"]
 
 
+def _socket_prefix(variables: Mapping[str, str]) -> tuple[str, ...]:
+    if "OCF_RESKEY_socket" in variables:
+        return ()
+    return "/bin/sh", "-c", WITH_DEFAULT_SOCKET, "mariadb-position", AGENTS_LIBRARY
+
+
 def _arguments(variables: Mapping[str, str]) -> tuple[str, ...]:
+    socket = variables.get("OCF_RESKEY_socket")
     return (
-        "--socket=" + variables.get("OCF_RESKEY_socket", "/var/run/mysqld/mysqld.sock"),
+        *(() if socket is None else ("--socket=" + socket,)),
         "--user=" + variables.get("OCF_RESKEY_replication_user", "root"),
         "--skip-reconnect",
         "--batch",
@@ -178,6 +206,19 @@ def _arguments(variables: Mapping[str, str]) -> tuple[str, ...]:
 def is_login_refused(output: str) -> bool:
     """Return True if the client has failed at the authentication or at TLS."""
     return _LOGIN_ERROR.search(output) is not None
+
+
+def has_applied_relay_log(output: str) -> bool:
+    """Return True if the output of RELAY_LOG_QUERY shows that the server has applied all that it has read."""
+    rows = [row for row in (line.split("\t") for line in output.split("\n")) if len(row) > 1]
+    return bool(rows) and all(map(_is_applied, rows))
+
+
+def _is_applied(status: list[str]) -> bool:
+    if len(status) <= EXEC_MASTER_LOG_POS or not (status[MASTER_LOG_FILE] and status[READ_MASTER_LOG_POS]):
+        return False
+    read = status[MASTER_LOG_FILE], status[READ_MASTER_LOG_POS]
+    return read == (status[RELAY_MASTER_LOG_FILE], status[EXEC_MASTER_LOG_POS])
 
 
 def parse(output: str) -> ServerState:

@@ -13,12 +13,14 @@ from functools import partial
 from typing import Final
 
 from aisexec.config.types.cluster import Component
-from aisexec.services.base.programs import Ran
+from aisexec.services.base.programs import NODE_CHECK_PREFIX, Ran
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.drivers.replicas import Notification
 from aisexec.services.failover.amf.messages import Wait, WaitReason
+from aisexec.services.failover.amf.positions import mariadb
 from aisexec.services.failover.amf.replica.owed_notifications import END_OF_PRIMARY
+from aisexec.services.failover.amf.replica.poller import ANSWER_TIME
 from aisexec.services.failover.amf.runner.replica_backlog import ExtraQueries
 from aisexec.services.failover.amf.runner.replica_failed_checks import FailedChecks
 from aisexec.services.failover.amf.runner.replica_notify import run_notify_action
@@ -227,8 +229,32 @@ class FormerPrimaries:
 
     def _on_result(self, nodeid: int, operation: str, result: Ran) -> None:
         """Count a failed action as done too, because it must not hold up a failover."""
-        self._queued.discard((nodeid, operation))
         if operation == "demote" and result.timed_out and self._may_repeat_post_demote:
+            self._ask_about_relay_log(nodeid)
+        else:
+            self._finish(nodeid, operation, stays_owed=False)
+
+    def _ask_about_relay_log(self, nodeid: int) -> None:
+        """Ask the server whether post-demote has anything left to do.
+
+        The `mysql` agent waits for certain texts in the process list. They never appear once it has stopped
+        the I/O thread, and MySQL has reworded them in 8.0.26.
+        """
+        replica = self._unit.replica
+        assert replica is not None
+
+        def on_answer(result: Ran) -> None:
+            is_applied = not result.status and mariadb.has_applied_relay_log(result.output)
+            self._finish(nodeid, "demote", stays_owed=not is_applied and self._may_repeat_post_demote)
+
+        host = self._unit.env.host
+        command = mariadb.agents_command(dict(replica.env), mariadb.RELAY_LOG_QUERY)._replace(leased=False)
+        name = f"{NODE_CHECK_PREFIX}relay log from node {nodeid} of {replica.name}"
+        host.programs.run(host.dispatcher.register(on_answer), name, command, ANSWER_TIME)
+
+    def _finish(self, nodeid: int, operation: str, *, stays_owed: bool) -> None:
+        self._queued.discard((nodeid, operation))
+        if stays_owed:
             self._timeouts += 1
         else:
             self._owed.discard(nodeid, operation)

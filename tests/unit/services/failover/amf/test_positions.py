@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aisexec.services.failover.amf.positions import MARIADB, REDIS, Order, ServerState
+from aisexec.services.failover.amf.positions import MARIADB, REDIS, Order, ServerState, mariadb
 from aisexec.services.failover.amf.positions.types import DETAIL_MAX, order_of
 
 OUTPUTS = json.loads(Path(__file__).with_name("position_outputs.json").read_text())
@@ -185,6 +185,29 @@ def test_mariadb_query_has_the_agents_access_and_no_password_in_its_arguments():
     assert other.argv[:6] == ("/opt/maria", "--defaults-file=/a", "-C", "--password", *account)
     assert "hidden-word" not in " ".join(command.argv + other.argv)
     assert (command.env, other.input) == ({"MYSQL_PWD": "hidden-word"}, "hidden-word\n")
+
+
+@pytest.mark.tier("test")
+@pytest.mark.parametrize("build", [MARIADB.command, MARIADB.other_login])
+@pytest.mark.parametrize("default", ["/var/lib/mysql/mysql.sock", None])
+def test_mariadb_query_has_the_default_socket_of_the_installed_agent(tmp_path, monkeypatch, build, default):
+    """Debian patches that default, and Fedora does not."""
+    library = tmp_path / "mysql-common.sh"
+    if default:
+        library.write_text("".join(f'\tOCF_RESKEY_socket_default="{one}"\n' for one in ("/of/bsd", default)))
+    monkeypatch.setattr(mariadb, "AGENTS_LIBRARY", str(library))
+    words = subprocess.check_output(build({"OCF_RESKEY_client_binary": "echo"}).argv, text=True).split()
+    sockets = [word.removeprefix("--socket=") for word in words if word.startswith("--socket=")]
+    assert sockets == [default or "/var/run/mysqld/mysqld.sock"]
+
+
+@each_mariadb
+@pytest.mark.parametrize(("case", "is_applied"), [("level", True), ("backlog", False), ("alone", False)])
+def test_relay_log_counts_as_applied_only_if_the_server_shows_that(version, case, is_applied):
+    status = "".join(line for line in OUTPUTS[version][case].split("\n") if line.count("\t") > 10)
+    assert mariadb.has_applied_relay_log(f"Enter password: status\n{status}") == is_applied
+    cuts = (status[start:] for start in range(status.find("\t") + 1, len(status)))
+    assert is_applied or not any(map(mariadb.has_applied_relay_log, cuts))
 
 
 # Redis.
