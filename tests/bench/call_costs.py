@@ -1,4 +1,8 @@
-"""Compare the cost of libais's frequent calls with the previous release and with redis-py."""
+"""Compare the cost of libais's frequent calls with the previous release and with redis-py.
+
+redis-py uses hiredis, and one Redis without a disk or replicas. A job in Redis is a BLMOVE and an LREM. Our
+queues are not durable here, and the store is.
+"""
 
 from __future__ import annotations
 

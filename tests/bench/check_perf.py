@@ -3,6 +3,15 @@
     python -m tests.bench.check_perf [--seconds 4] [--systems aisexec etcd] m l
 
 Needs root and Debian's etcd-client. All clients connect to node 1. `make bench` runs the whole check.
+
+The check writes new keys of about 275 bytes with values of 1 KiB for 60 s, and then deletes them with one
+call. Load `m` has 200 clients that offer 1,000 writes per second, and load `l` has 500 that offer 8,000. Each
+client has its own connection, and waits for each answer. The check passes if no write fails, the rate exceeds
+90% of the offered one, no write takes more than 0.5 s, and the latency's standard deviation is at most 0.1 s.
+
+Above about 3,400 writes per second, the whole check fills the store before it ends. The report shows the
+refused writes, which etcdctl does not count in its rate. The short run here shows neither the cost of a large
+store nor that of the deletion.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
 """Count the copies of a megabyte in a Python client and its daemon, and time long and short messages.
 
 Both processes run with copy_counter/counter.c. The nodes use encrypted knet, as those of `aisctl init` do.
+
+That library adds up the bytes of all calls of memcpy and memmove with at least 512 bytes. It does not see
+what the kernel, the cipher and realloc move. The figures are those of the median operation. For 100 bytes,
+the times include a few microseconds for reading the clocks.
 """
 
 from __future__ import annotations

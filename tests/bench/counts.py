@@ -1,4 +1,9 @@
-"""Count the work that a run causes: token rotations, datagrams, wake-ups and CPU time."""
+"""Count the work that a run causes: token rotations, datagrams, wake-ups and CPU time.
+
+Counts vary less than times on a busy machine. Rotations are `stats.srp.orf_token_rx` of node 1. Datagrams are
+the `OutDatagrams` of all nodes, where a segmentation-offload batch counts as one. Wake-ups are the voluntary
+context switches of all threads.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Compare single durable jobs with a Redis that syncs each write, and whose sender waits for a replica."""
+"""Compare single durable jobs with a Redis that syncs each write, and whose sender waits for a replica.
+
+One sender on node 1 puts jobs of 100 bytes, and one worker on node 3 takes and acknowledges them. Redis has
+`appendfsync always` on all three nodes, and its sender follows each XADD with `WAIT 1`. Neither worker waits
+for a replica. The fsyncs are those of node 2, derived from the write calls of its journal's thread.
+"""
 
 from __future__ import annotations
 

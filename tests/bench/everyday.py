@@ -1,4 +1,14 @@
-"""Measure the CPU time that everyday operations cost three servers and a Python client, on encrypted knet."""
+"""Measure the CPU time that everyday operations cost three servers and a Python client, on encrypted knet.
+
+Redis is not encrypted, and has two replicas for which it does not wait.
+
+* Events: a single caller publishes 100 events, for Redis in one pipeline, and then receives them. Concurrent
+  callers publish 400 events singly, which the client then receives.
+* Locks: each caller locks and releases names that were never used before.
+* Dictionaries and puts are durable, and Redis syncs each write. Its dictionary is a hash. `update` overwrites
+  500 keys, and `clear` deletes them.
+* `aisctl kv list` prints 100,000 values of 100 bytes. Its time includes the start of the command.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,10 @@
 """Measure the floor of a CPG stream: a C loop that only encrypts, sends, receives and decrypts its datagrams.
 
 The loop has no clients, no token and no ordering, and all its datagrams and batches are full.
+
+One process sends to two others on loopback. For knet it uses AES-256-CBC and HMAC-SHA-256 from ipsec-mb, so
+it needs libipsec-mb-dev. Its rate is the number of messages that the datagrams would carry, with 191 bytes of
+headers for each.
 """
 
 from __future__ import annotations

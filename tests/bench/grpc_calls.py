@@ -1,4 +1,8 @@
-"""Put and get one key over gRPC with nghttp2's h2load, which has no rate limit and costs little CPU time."""
+"""Put and get one key over gRPC with nghttp2's h2load, which has no rate limit and costs little CPU time.
+
+The value has 256 bytes, and the gets are linearizable. Each node serves for a third of the run, because
+etcd's followers forward calls to the leader.
+"""
 
 from __future__ import annotations
 

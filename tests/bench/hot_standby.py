@@ -1,6 +1,14 @@
 """Measure a server with 100,000 durable sessions: its client's waits, and its loads, creations and writes.
 
 The two sides of each comparison run at the same time and take turns, so that other load affects them alike.
+
+Each side has three nodes with the files of `aisctl init`. For the waits, they run the manual's asyncio
+example. Its client sends a request every 5 ms and checks each total. A round has three crashes, three moves
+and one rolling restart, and reports the median of the longest waits.
+
+For the rates, a session has a key of 32 bytes and a value of 100. Loading is one `snapshot`, and creating is
+an `update` with 1,000 sessions. Writers are threads on node 1 with their own handles, which overwrite random
+sessions. A follower on another node waits in `changes`, and reads what is named.
 """
 
 from __future__ import annotations

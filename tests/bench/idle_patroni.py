@@ -1,4 +1,7 @@
-"""Measure the CPU time of the daemon, the guard, the checks and the gateway on two idle Patroni servers."""
+"""Measure the CPU time of the daemon, the guard, the checks and the gateway on two idle Patroni servers.
+
+The figure comes from the cgroups of the daemon and the gateway, over a minute without clients.
+"""
 
 from __future__ import annotations
 

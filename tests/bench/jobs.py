@@ -2,6 +2,9 @@
 
 Each function returns a call that sends a list of jobs, or one that takes up to `batch` jobs and acknowledges
 them. Both wait for the server's answer. An acknowledged job is deleted in all three systems.
+
+The sender and the workers run at the same time, and the figure counts acknowledged jobs. The work queue is
+not durable, Redis has a consumer group, and JetStream has three replicas in memory.
 """
 
 from __future__ import annotations

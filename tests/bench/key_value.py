@@ -1,6 +1,9 @@
 """Load the key-value store of three nodes with many keys and watches. Needs root.
 
     python -m tests.bench.key_value
+
+The load has 100,000 keys and 1,000 watches. The result is the longest stall: a time for which a daemon kept
+the token or left its sockets unread.
 """
 
 from __future__ import annotations

@@ -2,6 +2,11 @@
 
 Each store has three nodes on the same disk, and one kube-apiserver uses the first node. The exit status is 1
 if the gateway misses its goal. Needs root, etcd (see tests.bench.systems) and Kubernetes.
+
+16 clients create 10,000 ConfigMaps of 1 kB while 100 clients watch them. AISEXEC_KUBERNETES names the
+directory of Kubernetes' programs, if they are not on PATH. kube-apiserver answers a consistent list from its
+cache with the gateway, or with etcd 3.4.31, 3.5.13 or later. Debian 12's etcd is older, so the list is timed
+separately.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Measure libais: its calls under asyncio, and the CPG throughput of a Python client."""
+"""Measure libais: its calls under asyncio, and the CPG throughput of a Python client.
+
+One program alternates between 100 tasks that call `settings.aset` and 100 that call `kv.aput`, counts its
+threads during a burst of 1,000 calls, and receives bursts of 5,000 messages with `get` and `aget`.
+"""
 
 from __future__ import annotations
 

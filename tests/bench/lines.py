@@ -1,4 +1,12 @@
-"""Compare multicasts with corosync, and puts, gets and locks with etcd, on lines with delay or loss."""
+"""Compare multicasts with corosync, and puts, gets and locks with etcd, on lines with delay or loss.
+
+Three nodes are joined through the relay of tests/harness/lines.py. A line is named by its round trip. The
+lossy one has 0.2 ms, and loses 2% of all packets, including pings and TCP segments.
+
+Multicasts use C clients on encrypted knet with a token timeout of 3 s. A single one is sent every 20 ms, and
+timed until the slowest node has it. Puts of 100 bytes, linearizable gets and locks come from one Python
+client on node 1. aisexec has the files of `aisctl init`. etcd is unencrypted, and has its leader on node 1.
+"""
 
 from __future__ import annotations
 

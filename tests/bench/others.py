@@ -1,4 +1,8 @@
-"""Compare queues and locks with Redis, NATS JetStream and etcd. Only etcd writes to disk."""
+"""Compare queues and locks with Redis, NATS JetStream and etcd. Only etcd writes to disk.
+
+Redis has a primary and two connected replicas. Senders wait for each acknowledgement, and one reader fetches
+up to 100 messages at a time.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 aisexec has the files that `aisctl init` writes, and loses the ring's representative. etcd has its defaults,
 and loses its leader.
+
+On another node, clients write to the store, send and read a queue message, and multicast to their group, each
+every 10 ms. etcd's client retries after 0.1 s. The figure is the longest time between two acknowledgements,
+until 10 s after the failure.
 """
 
 from __future__ import annotations

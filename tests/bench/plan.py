@@ -1,4 +1,19 @@
-"""The measurements of the benchmark and their goals."""
+"""The measurements of the benchmark and their goals.
+
+* One at a time: the next message is sent when the previous one has been delivered to its sender.
+* Idle ring: one message is sent every 20 ms, so the token is held between messages.
+* Half load: both daemons get half of corosync's median throughput in the rounds so far. A delayed message
+  counts from its scheduled time. Use several rounds, because corosync's throughput with 64 bytes can vary
+  twofold in short runs.
+* Busy machine: two CPU-bound programs run at the same time.
+* Lossy network: each node's packet filter drops 1% of the datagrams at random. The datagrams of one
+  segmentation-offload batch are lost together.
+* Idle node: CPU time is measured for 20 s, from 5 s after the ring has formed, with corosync's default
+  timeouts.
+* Encryption: aisexec clusters with and without `secauth: on` run alternately.
+* Limited link: one sender uses udp, and tbf limits each interface to 100 Mbit/s. tbf counts Ethernet headers,
+  which lowers the maximum share of payload.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,18 @@
 Both daemons get the corosync.conf that `pvecm create` writes, and a client that sends what pmxcfs sends.
 Needs root, and Debian's corosync and libcpg-dev. The exit status is 1 if aisexec removed a running node, or
 did not recover.
+
+A run takes about 15 minutes, in which the daemons leave other programs little CPU time. Every 10 s, each
+client sends 25 status updates and 4 small writes. After a membership change it sends two states: the cluster
+log of 128 KiB, and a file index of 1,600 bytes per node. The first time ends when every remaining node has
+received a message in the new membership, and the second when all have exchanged their states.
+
+* one, third: one daemon, or every third one, is killed. The time counts from the first kill.
+* switch: the bridge forwards nothing for 30 s. The time counts from its return.
+* link: one node receives no packets from its predecessor. The cluster has recovered when all nodes but one
+  have a ring.
+* load (only if named): the daemons lose their real-time priority, and four CPU-bound programs run for each
+  core. One node pauses for 0.9 token timeouts, and then another is killed.
 """
 
 from __future__ import annotations

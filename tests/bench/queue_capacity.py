@@ -1,6 +1,13 @@
 """Measure a restart, an absence and a new disk on three nodes with a long work queue.
 
-Needs root and 3 GB of memory. See docs/internals/benchmark.md.
+Needs root and 3 GB of memory.
+
+The queue has 1,000,000 durable jobs of 20 bytes, and its journal is cached in build/queue-capacity/. In an
+absence, a tenth of the jobs is done, and as many are added.
+
+Meanwhile a client on node 2 puts, gets and acknowledges a job of another durable queue every 10 ms. The pause
+is its longest turn. Stalls count from each daemon's start, so those of nodes 1 and 2 include the time in
+which all three loaded at once.
 """
 
 from __future__ import annotations

@@ -1,4 +1,18 @@
-"""Run a cluster in network namespaces with a client on every node, and take measurements on it."""
+"""Run a cluster in network namespaces with a client on every node, and take measurements on it.
+
+Both daemons get the same C client (tools/bench/client), linked against Debian's libcpg. One client multicasts
+the run's parameters, and each multicasts its results at the end. The clients verify every byte and every
+sender's sequence numbers, and compare a digest of the delivery order.
+
+* Throughput is measured at the slowest member, from the end of the warm-up to the last delivery. A sender
+  keeps at most 20,000 messages or 8 MiB in flight. After a refusal, it waits for a delivery or a millisecond.
+* Latency runs from the timestamp in the message to its delivery, on the clock that all nodes share. `slowest
+  other` is the highest percentile among the nodes other than the sender.
+* CPU time is the user and system time of all daemons, divided by the number of messages. It excludes
+  interrupt handling, which the report's table "CPU usage" shows.
+* Failover time runs from SIGKILL of a daemon until the last surviving client sees the new configuration, with
+  a token timeout of 1000 ms.
+"""
 
 from __future__ import annotations
 

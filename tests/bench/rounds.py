@@ -163,7 +163,7 @@ class Bench:
             self._idle_patroni()
         self._bystanders()
         if not self.measured.records and not self.measured.problems:
-            self._problem("no run is selected; docs/internals/benchmark.md has their names")
+            self._problem("no run is selected; the report of a run with --quick has their names")
         return self.measured
 
     def _with_ring(

@@ -1,6 +1,23 @@
 """Measure restarts, a new disk and a listing on three nodes with a full key-value store.
 
-Needs root, etcdctl, 6 GB of memory and 5 GB of disk space. See docs/internals/benchmark.md.
+Needs root, etcdctl, 6 GB of memory and 5 GB of disk space.
+
+The nodes have the files of `aisctl init`, and 290,000 keys of 900 bytes. In the first run, clients fill the
+store. Later runs copy that journal from build/store-capacity/; remove that directory to fill it again.
+
+* empty, restart: node 3 restarts with an empty or a full store, while its service keeps running.
+* grown: node 3 restarts after overwrites have grown its journal to about three times the data.
+* join: node 3 starts without a journal.
+* gateway: `etcdctl get --prefix` reads all keys through a gateway, whose peak memory is reported.
+
+Times count from the start of the process. The node is a member when all nodes have synchronised a ring with
+it. Its services count when they run under a lease that the new daemon has renewed. It has caught up when it
+has all keys and has written one. Peak memory is that of the daemon and its children, until the journal has
+the size of the data.
+
+A client on each other node writes every 10 ms, and the pause is its longest write, including retries. These
+clients also renew leases after a third of their ttl, and a late answer counts as a loss. The safe ttl is the
+shortest one for which libais gives no warning.
 """
 
 from __future__ import annotations

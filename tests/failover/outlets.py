@@ -1,4 +1,9 @@
-"""A fake power distribution unit, and the fence agent through which both cluster managers use it."""
+"""A fake power distribution unit, and the fence agent through which both cluster managers use it.
+
+Its timing is that of fence_ipmilan, whose `off` queries the board, sends the command, sleeps for 2 s
+(`power_wait`), and queries again. Each request takes 0.33 s, which makes 3 s in all. A `status` is a single
+request, and so is an `off` for a node that is already off.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,14 @@
-"""Runs a heavy program beside bystanders, and measures each of its phases."""
+"""Runs a heavy program beside bystanders, and measures each of its phases.
+
+The nodes have the files of `aisctl init`. One bystander on node 2 holds a lock and a lease of 10 s, and
+writes to a checkpoint in memory. Another renews such a lease through node 1's gateway. Both put a small value
+every 20 ms, and node 2 runs a service. Node 3 is the one that restarts, is cut off, or has a full disk.
+
+The longest step is the longest handler or garbage collection on nodes 1 and 2. It is an upper bound, unless
+no earlier phase had a longer one. The pause is the longest write to the checkpoint, which waits for no disk.
+Losses are the bystanders' failed calls, and their lost locks and leases. New rings include those that the
+phase itself needs.
+"""
 
 import multiprocessing
 import os
