@@ -36,8 +36,7 @@ ELSEWHERE = {
     "gfs2": "tests/vm/test_gfs2.py",
     "kubernetes": "tests/drop_in/test_kubernetes.py",
     "maintenance": "tests/cluster/test_deployment.py",
-    "moving-from-corosync": "tests/drop_in/test_debian.py",
-    "pcs-and-crmsh": "tests/drop_in/test_pcs.py and test_crmsh.py",
+    "moving-from-corosync": "tests/drop_in/test_debian.py, test_pcs.py and test_crmsh.py",
     "postgresql": "tests/drop_in/test_replica.py and test_paf.py",
     "programming/application": "tests/cluster/test_example_application.py",
     "programming/c": "tests/cluster/test_quick_start.py",
@@ -305,7 +304,7 @@ def test_cluster_setup_with_pcs(release: str, tmp_path: Path) -> None:
         pytest.skip(reason)
     site = Site(release, tmp_path, SERVERS.split(), package_for(release), "pcs")
     try:
-        page = Page("pcs-and-crmsh", site)
+        page = Page("moving-from-corosync", site)
         # Undo the cluster that Debian's packages create and start.
         on(site, SERVERS, "systemctl stop pacemaker corosync")
         on(site, SERVERS, "rm -r /etc/corosync/corosync.conf /var/lib/pacemaker/cib/*")
