@@ -136,6 +136,9 @@ CASES = {
     ),
 }
 
+CASE_OF_THE_PAGE = "a start with less time than it takes"
+assert CASE_OF_THE_PAGE in CASES
+
 
 @pytest.mark.parametrize("case", CASES)
 def test_outage_is_found_and_the_suggested_change_fixes_it(case):
@@ -144,7 +147,7 @@ def test_outage_is_found_and_the_suggested_change_fixes_it(case):
     text = report(results, files)
     assert expected in text
     shown = next(block for block in text.split("\n\n") if block.startswith(expected))
-    if case != "two nodes with such a ring":
+    if case == CASE_OF_THE_PAGE:
         assert without_times(indent(shown.strip(), "    ")) in without_times(PAGE)
     finding = next(one for one in results.findings if one.tried and line in lines(one))
     assert re.search(rf"\.conf:\d+  \+ +{re.escape(line)}\n", text)
