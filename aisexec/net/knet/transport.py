@@ -155,7 +155,7 @@ class KnetTransport(SingleFrames, Transport):
         try:
             late = self.core.reconfigure(settings, device_mtus, now)
         except LibcryptoError as error:
-            failures.append(f"The encryption settings were not changed: {error}.")
+            failures.append(f"The encryption settings were not changed: {error}. Fix that, and reload.")
             settings = replace(settings, crypto=self.core.settings.crypto)
             late = self.core.reconfigure(settings, device_mtus, now)
         self.settings = self.core.settings
