@@ -380,7 +380,7 @@ def test_report_for_keepalived_says_how_two_nodes_fail_over_and_start_alone(tmp_
     (tmp_path / "source").write_text(KEEPALIVED)
     main(["config", "import", str(tmp_path / "source")])
     report = capsys.readouterr().err
-    assert "'aisctl init --takeover'" in report
+    assert "'aisctl init --takeover " in report
     assert "split brain" in report
     assert "'aisctl node confirm-off NODE'" in report
 

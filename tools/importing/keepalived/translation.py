@@ -18,8 +18,9 @@ INSTANCES_MAX: Final = 1000
 """The most VRRP instances in a configuration."""
 
 TWO_NODES: Final = (
-    "Two nodes fail over with a fence device or a third vote. With 'aisctl init --takeover' they need"
-    " neither, at keepalived's risk: after a network failure, both hold the addresses (split brain).",
+    "Two nodes fail over with a fence device or a third vote."
+    " With 'aisctl init --takeover alpha=ADDRESS beta=ADDRESS' they need neither, at keepalived's risk:"
+    " after a network failure, both hold the addresses (split brain).",
     "After both nodes were down, the first one to start waits for the other, even with --takeover. To let it"
     " start alone, check that the other is off, and run 'aisctl node confirm-off NODE'.",
 )
