@@ -1,4 +1,8 @@
-"""Posts an alert to a webhook. Only the notifier process imports this module."""
+"""Posts an alert to a webhook. Only the notifier process imports this module.
+
+A post is retried after a connection failure, status 408 or 429, or a server error other than 501 and 505. A
+`Retry-After` header can extend the alert's timeout by up to 120 s.
+"""
 
 from __future__ import annotations
 

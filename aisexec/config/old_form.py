@@ -2,6 +2,10 @@
 
 The translation changes the parse tree, so validation, cmap and a reload need to know only one form. Files
 with a nodelist are never translated: corosync 3 ignores these keys there.
+
+For OpenAIS and corosync 1.x, a file without a nodelist may omit `version`, repeat `logoutput`, and have a
+`timeout` section. `bindnetaddr`, `mcastaddr` and `mcastport` may be in section `totem` or `interface`.
+Without a nodelist, a node learns the addresses of up to 1024 nodes.
 """
 
 from __future__ import annotations

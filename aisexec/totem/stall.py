@@ -3,6 +3,9 @@
 The token's aru names one member that lacks the oldest unacknowledged message. The next member in the ring
 that has the message retransmits it. Neither of the two can tell at which end it gets lost, so a line is
 blamed only on the evidence of a third member. This module sends nothing, and excludes no member.
+
+The node that lacks the messages leaves the ring only after `fail_recv_const` rotations. It is not excluded
+sooner, because the fault may be the sender's, and the wrong node could be fenced.
 """
 
 from __future__ import annotations

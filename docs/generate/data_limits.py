@@ -198,7 +198,7 @@ CHECKPOINTS: Final = (
     Limit(
         "Wait for an ordinary checkpoint that only absent nodes have, counted while the node has quorum",
         seconds(ckpt.CKPT_MISSING_SECONDS),
-        "The checkpoint [counts as lost](../programming/checkpoints.md#merging-checkpoints).",
+        "The checkpoint [counts as lost](../programming/checkpoints.md#when-a-checkpoint-is-lost).",
     ),
     Limit(
         "Missing checkpoints that a node learns of from other nodes",

@@ -1,4 +1,8 @@
-"""Converts outgoing data to flat buffers, and splits a message into fragments."""
+"""Converts outgoing data to flat buffers, and splits a message into fragments.
+
+Data can be any buffer, such as `bytes` or a numpy array, but not a single number. For an array of
+`datetime64` or `timedelta64`, pass its `tobytes()`.
+"""
 
 from __future__ import annotations
 

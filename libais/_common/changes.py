@@ -1,4 +1,11 @@
-"""Stops the changes of a caller that has lost a lock.  See docs/programming/python.md."""
+"""Stops the changes of a caller that has lost a lock.  See docs/programming/python.md.
+
+* The changes are writes to `settings` and `kv`, new leases, `put`, `requeue`, `publish`, `send` and `say`. On
+  a service handle, they are the calls that write, send or delete data, except those of `cmap`.
+* Reads, lock requests, releases, renewals, `ack`, `nack`, `extend` and `revoke` still work.
+* A transaction with a condition is sent once, and is not repeated.
+* A connection's call that is passed directly to `asyncio.gather` or `wait_for` counts as its caller's.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The base classes of all service handles: requests, conversion of errors to exceptions, and events."""
+"""The base classes of all service handles: requests, conversion of errors to exceptions, and events.
+
+A second exception can cut the clean-up of an interrupted call short. Closing the connection or exiting still
+frees everything.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Numbers the threads, greenlets and tasks that own locks, so that the daemon can detect deadlocks."""
+"""Numbers the threads, greenlets and tasks that own locks, so that the daemon can detect deadlocks.
+
+A task's lock request or release can hold up the event loop for about 2 ms.
+"""
 
 from __future__ import annotations
 

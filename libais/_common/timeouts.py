@@ -1,4 +1,9 @@
-"""Timeouts for any call, and the errors that say why a call has timed out."""
+"""Timeouts for any call, and the errors that say why a call has timed out.
+
+`libais.timeout` does not apply to a forked child. The tasks of an `asyncio.TaskGroup` inside its block share
+the timeout. The block then raises one plain error, or an `ExceptionGroup` if tasks have also failed for other
+reasons.
+"""
 
 from __future__ import annotations
 

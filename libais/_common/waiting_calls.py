@@ -1,4 +1,7 @@
-"""Calls that wait for other programs.  Each uses a separate connection, so that it blocks no other call."""
+"""Calls that wait for other programs.  Each uses a separate connection, so that it blocks no other call.
+
+If a greenlet is waiting for a lock, a job or an event during a fork, only the parent continues it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Follows the node's lease for the locks of one handle, because a hung daemon cannot report its expiry."""
+"""Follows the node's lease for the locks of one handle, because a hung daemon cannot report its expiry.
+
+The time for which a machine is suspended counts against the lease. After a pause or suspend that was longer
+than the lease, the program's next check asks the daemon, and waits up to a second for the answer.
+<!-- promise: lock-lost-after-pause -->
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,11 @@
-"""The SAM supervisor, which monitors its child process and reacts when the child fails."""
+"""The SAM supervisor, which monitors its child process and reacts when the child fails.
+
+A stalled ring excuses missed heartbeats, but does not extend the time before SIGKILL.
+
+The supervisor removes its cmap keys when it exits, but leaves the state `failed` for the watchdog. Unlike
+libsam's parent, it reconnects after a daemon restart. It then restores the keys at the child's next message,
+and checks quorum at the next `start()`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Records recent runs of a cron job in a checkpoint, so that other nodes skip it; see libais.lck._cron."""
+"""Records recent runs of a cron job in a checkpoint, so that other nodes skip it; see libais.lck._cron.
+
+If the program has a wrong `#!` line on one node, only a node whose cron fires later runs it instead.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The length of a lease; see aisexec.services.base.lease."""
+"""The length of a lease; see aisexec.services.base.lease.
+
+A `totem.lease` below `token` + `consensus` + 1 second is raised to that sum, with a warning.
+<!-- promise: lease-raised -->
+"""
 
 from __future__ import annotations
 

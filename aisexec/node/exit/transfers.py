@@ -1,4 +1,14 @@
-"""Delays a shutdown while this node has the only copy of data that another member is still receiving."""
+"""Delays a shutdown while this node has the only copy of data that another member is still receiving.
+
+Meanwhile the daemon serves clients, renews its lease, feeds the watchdog and extends systemd's stop timeout.
+Just after a membership change, it may first need up to 30 s to learn what the others lack.
+
+* The wait ends if the receiving node stops or dies, or if all nodes are stopped.
+* If this node's disk fails, it waits at least until the receiving node has durable state in memory.
+* If the receiving node's disk fails, this node waits only for the data that is not durable.
+* If all nodes with the data stop at once, at least one stays until the copy ends, although it may have
+  stopped its services and released its locks.
+"""
 
 from __future__ import annotations
 

@@ -11,6 +11,15 @@ that they had in a ring with that node. See C. Gray and D. Cheriton, Leases, 198
 A renewal is a multicast, so that the token rotates even on an idle ring. A token counts only while the
 ledger's claim is not NOTHING. The others' last token with a node is no earlier than the start of that node's
 lease, and they wait one more second, in which its clients can stop.
+
+A synchronisation normally does not delay renewals. In three cases, a lease is renewed only after the
+synchronisation, so services stop if that takes too long:
+
+* The lease has already expired, or its node was paused for longer than the lease.
+* Other nodes may have had quorum in the meantime, for example after most of the daemons have crashed.
+* A node is absent, so the members need the vote of the quorum device, and the member with the lowest node id
+  has just started. That member decides on renewals, but gets the device's vote only after it has
+  synchronised.
 """
 
 from __future__ import annotations

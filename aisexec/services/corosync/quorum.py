@@ -1,4 +1,9 @@
-"""The quorum service: reports membership and quorum to clients (docs/protocol/ipc.md 5.4)."""
+"""The quorum service: reports membership and quorum to clients (docs/protocol/ipc.md 5.4).
+
+Each membership change produces a `NodeListChange` and then a `QuorumChange`, once the nodes have
+synchronised. A loss of quorum is delivered at once. A change of votes produces an event only if the node
+gains or loses quorum.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,11 @@
 
 A running node loads it again if its source has gone in the middle of a copy. Its memory then has parts of two
 states, and only the journal has a complete one.
+
+Until the journal is loaded, a new client of checkpoints or queues gets TRY_AGAIN even for data that is not
+durable. While a node copies the state, heavy writers are slowed down, so that the copy can finish.
+
+Of the folders `journal/damaged-N`, a node keeps the two oldest and the newest.
 """
 
 from __future__ import annotations

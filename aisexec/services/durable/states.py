@@ -2,6 +2,17 @@
 
 A node that catches up records the ring's view at once, but keeps its old state until it has all of the new
 one. That old state has its own view and position. Only `aisctl state go-on` resumes from it.
+
+A member loses a state that it has only in memory if a membership change restarts its copying, and the sending
+node then fails. If its own journal is empty or damaged, `go-on` prefers any other member's stored state. The
+command waits for up to a minute for a member that is loading its journal.
+
+A node that catches up keeps its old state on disk until it has stored all of the new one. So it has one
+complete state even if it crashes or loses the sending node, and only `go-on` resumes from the old one.
+<!-- promise: durable-complete-state -->
+
+While a view waits for its second disk, no lease of the store expires, and changes are refused if that disk
+fails. The wait can also follow a power failure, if one node is ahead of all others.
 """
 
 from __future__ import annotations

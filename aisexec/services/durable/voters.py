@@ -1,4 +1,7 @@
-"""This node's voters, by which durable state and replicas decide that they are current."""
+"""This node's voters, by which durable state and replicas decide that they are current.
+
+A node that lacks the `durable` keys still stores everything that the other nodes treat as durable.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,12 @@
 
 Rule KEEP: the journal holds a complete state at every moment, once it has had one. The owners write nothing
 until they have all of a new state in memory, and then write the difference as one transaction.
+
+While a change waits for room on the disks, these calls wait for it: reads of that checkpoint, an open that
+creates something, a work queue's `put` or `requeue`, and a get with `removal: first`.
+
+A node that restarts with a full disk takes its fencing token counter from the other nodes or from the clock.
+If even overwriting a file fails, it may reuse ring ids after a reboot.
 """
 
 from __future__ import annotations

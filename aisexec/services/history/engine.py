@@ -2,6 +2,19 @@
 
 It decides nothing, and takes no part in synchronisation, which a failover waits for. A node records with or
 without quorum, and when partitions merge, the members get the entries of all of them.
+
+The history has each start and promotion that a member's daemon has run. Soon after nodes have joined, all
+members have the events that any of them had. <!-- promise: history-is-complete -->
+
+Probes and notifications appear only if they fail or are slow. Of a retried fence, only the first failure
+appears.
+
+If a stop runs into a timeout and ends in SIGKILL, the history says that it `needed a kill`. A command that
+waits for the stop prints a warning, but its exit status does not change. This covers a unit's own
+`TimeoutStopSec`, an agent's `stop` action, and the killed users of a disk.
+<!-- promise: history-names-kills --> It does not cover kills by the agent itself or after an expired lease,
+the processes that a stopped unit leaves behind, or some steps that were changed or removed while their daemon
+was down.
 """
 
 from __future__ import annotations

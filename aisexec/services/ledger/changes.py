@@ -15,6 +15,10 @@ the old charters, so it waits for three conditions:
 
 docs/internals/ledger.md has worked examples under "Changing the charter". The functions follow `may_change`
 and `change` in tests/model/ledger.pml.
+
+A shorter lease or `fence_required: no` applies only when the old lease has run out once. If a node that
+missed a change rejoins while another node is absent, the cautious value applies again. Nodes stay in
+maintenance mode then, unless their daemons restart.
 """
 
 from __future__ import annotations

@@ -1,4 +1,12 @@
-"""Measures the key-value store, the queues, the state directory and /run against their limits."""
+"""Measures the key-value store, the queues, the state directory and /run against their limits.
+
+A store or a queue that stays at 80 % gets its notice at the next check, which runs about every second. The
+notice stays until ten checks in a row have found less than 75 %. <!-- promise: notice-is-timely -->
+
+The store is full if the largest possible write, or another lease, would not fit. /run is nearly full with 20
+MiB free, because systemd refuses to reload below 16 MiB. A disk is slow if two of the last three test writes
+have taken 0.5 s or more.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""What the log and the status say about a synchronisation that waits for a member or a lost message."""
+"""What the log and the status say about a synchronisation that waits for a member or a lost message.
+
+The cluster does not exclude a new node that stalls the synchronisation, because that could get it fenced.
+
+During a slow synchronisation, the status shows a failure on another node only afterwards, and says "unknown"
+for a service that may have stopped or moved.
+"""
 
 from __future__ import annotations
 

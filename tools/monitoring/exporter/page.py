@@ -1,4 +1,9 @@
-"""The status page at / and its live updates at /live."""
+"""The status page at / and its live updates at /live.
+
+Warnings, such as a failed redundant link, do not change the headline of the status page. If the daemon or the
+exporter has not answered for 5 or 6 seconds, the page says "Stale", shows the last known state, and
+reconnects.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 Only votes, expected votes, two_node and the quorum device can change. A contradiction that would be refused
 at startup is resolved at run time by disabling the device or two_node, and is logged.
+
+Unlike in corosync 3.1.7, `expected_votes_tracking` keeps its value across restarts.
+<!-- promise: quorum-tracking-persists --> `provider: corosync_ykd` is rejected, because it gives quorum to
+both halves of an even split. Node ids are compared as signed numbers, as in corosync.
 """
 
 from __future__ import annotations

@@ -24,6 +24,11 @@ and the protocol is in the package's docstring.
     messages, codec               the messages and their encodings
     limits                        limits and their configuration keys
     _overwrites, _reads, _state   compiled fast paths
+
+The writer's own node acknowledges each change. <!-- promise: ckpt-local-acknowledgement -->
+
+If a merge undoes an unanswered change of a durable checkpoint, the call fails with TRY_AGAIN and has no
+effect. <!-- promise: merge-undone-change-refused -->
 """
 
 from __future__ import annotations

@@ -3,6 +3,10 @@
 Every node runs the timers, but only the lowest node with a complete copy multicasts the deletion. The
 deletion is ignored on delivery if the expiration time has changed or the checkpoint has been opened in the
 meantime.
+
+A partition without quorum postpones the deletion of an unused checkpoint, because programs on the missing
+nodes may have it open. <!-- promise: ckpt-retention-needs-quorum --> Retention and expiration timers keep
+running across membership changes. <!-- promise: ckpt-timers-continue -->
 """
 
 from __future__ import annotations

@@ -7,6 +7,8 @@ A program that has become active needs only one more report. Each change that it
 committed, and so precedes the assignment in the total order. The program's node has either applied that
 change, or has learnt of it in a merge, which is a reset. A report waits whenever the node may not have learnt
 of it yet: while the services synchronise, the copy is incomplete, or durable state is unavailable.
+
+A follower delays no writer.
 """
 
 from __future__ import annotations

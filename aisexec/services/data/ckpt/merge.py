@@ -23,6 +23,9 @@ the criteria differently. There are three exceptions:
 * For the same reason, nothing is merged in if the ordinary changes of a member need quorum.
 
 A node that lacks a checkpoint although it has seen all its operations counts as having a tombstone for it.
+
+A program that has a deleted checkpoint open on another side can keep using it. The checkpoint then keeps its
+name only if it had expired, and was not unlinked.
 """
 
 from __future__ import annotations

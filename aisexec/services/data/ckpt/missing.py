@@ -3,6 +3,14 @@
 A merge drops such a checkpoint. Until it returns or counts as lost, this node refuses its clients' calls on
 it, and opens of its name, with TRY_AGAIN. The members tell each other in their digests what they miss, so a
 node that has just started waits as well. The merge itself does not depend on any of this.
+
+A program may have created another checkpoint of the same name during the partition. If that one has never
+been written to, its calls wait too. If it is an ordinary checkpoint with writes, it stays usable, and can win
+the next merge.
+
+The wait for an ordinary checkpoint ends early if every other node is fenced, is confirmed off, or has
+returned without it, unless the members have never met one of them. Any wait ends as soon as a member knows
+that the checkpoint was deleted.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Serves the requests that the local copy answers: reads, iterations and reports of changes."""
+"""Serves the requests that the local copy answers: reads, iterations and reports of changes.
+
+With quorum, a read of a durable checkpoint waits only for the changes that came before it, so continuous
+writes cannot starve it. <!-- promise: ckpt-reads-finish -->
+"""
 
 from __future__ import annotations
 

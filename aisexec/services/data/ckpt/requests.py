@@ -1,4 +1,7 @@
-"""Validates the requests that change something, submits them as operations, and answers them."""
+"""Validates the requests that change something, submits them as operations, and answers them.
+
+For `saCkptCheckpointOpen`, a timeout of 0 means no limit, and a call that times out leaves nothing open.
+"""
 
 from __future__ import annotations
 

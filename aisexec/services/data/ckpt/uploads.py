@@ -3,6 +3,9 @@
 Each piece is an operation in the total order, and changes no checkpoint. UPLOAD_COMMIT then applies the whole
 request as one operation, so replicas, followers and the journal never see a part of it. Every sync drops all
 uploads, because a joining node lacks their pieces. Their clients get INTERRUPT, and begin again.
+
+When a program or node fails, the pieces of its unfinished calls are freed.
+<!-- promise: ckpt-pieces-freed -->
 """
 
 from __future__ import annotations

@@ -1,4 +1,11 @@
-"""Computes the next membership view, and the changes between two views."""
+"""Computes the next membership view, and the changes between two views.
+
+When partitions merge, the nodes in the partition with the longest-running daemon keep their initial view
+numbers. The others appear as newly joined. <!-- promise: merge-clm -->
+
+A view's number is the ring number in the log. A node's name comes from `nodelist`, or else is its host name,
+and its address is the numeric `ring0_addr`. The boot time of a corosync node is 0.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,13 @@ then delivers the request too, at the latest in its transitional configuration. 
 since it synchronised in a clear one therefore knows every resource that an absent node may hold.
 
 tests/model/locks.pml checks the first half of this argument, and tests/model/ledger.pml the second.
+
+If a lost node had just acquired a lock, and returns before its locks are released, its program keeps the
+lock. <!-- promise: lock-in-doubt-returns --> Meanwhile the other nodes can hand their own locks to each
+other, but cannot make a shared lock exclusive.
+
+Until a lost node's locks are released, for example while its fencing keeps failing, each node grants at most
+262,144 different free locks. It grants none if the lost nodes had held or requested more than that number.
 """
 
 from __future__ import annotations

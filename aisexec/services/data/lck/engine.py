@@ -16,6 +16,8 @@ the package's docstring, and the guarantees are in docs/programming/locks.md. Th
     numbers             keeping fencing tokens monotonic across outages and takeovers
 
 aisexec.services.ledger decides whether this partition may grant, and when a lost node's locks are free.
+
+A joining node learns all locks before it serves clients. <!-- promise: lock-join -->
 """
 
 from __future__ import annotations

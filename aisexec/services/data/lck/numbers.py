@@ -14,6 +14,9 @@ it is cut off, and node 2 then takes over. Node 2 has received the same messages
 lock or a million, because neither a fence agent nor corosync-qnetd stores a value. So it picks the same token
 in both cases, and only clocks can order the two nodes' tokens. The same holds for a quorum in which every
 node that knew the last token has lost its disk.
+
+Tokens can be ahead of the clock by up to ten minutes for each recent node restart, or after more than 500
+grants a second. Their lead shrinks by half a second each second.
 """
 
 from __future__ import annotations

@@ -17,6 +17,11 @@ The package's docstring describes the protocol. The modules are:
     expiry                                          retention times of closed queues
     persistence, records, written, rollback         durable queues
     work                                            work queues, whose messages are acknowledged
+
+corosync nodes in the cluster ignore the queues. <!-- promise: msg-corosync-unaffected --> A joining node
+learns all queues before it serves clients, and fetches the messages that it lacks in the background.
+<!-- promise: msg-join --> If a sender's node crashes, its message is either in all replicas of the queue or
+in none. <!-- promise: msg-atomic-send -->
 """
 
 from __future__ import annotations

@@ -18,6 +18,15 @@ A merge has these steps. The node's table is replaced only in the last one.
 3. `one_for_each_name` combines the queues that different partitions have created under one name.
 4. `Merger.steps` fills the queues with their messages (merge_messages) and delayed messages (merge_delays).
 5. `Merger.install` merges the groups, the awaited replies and the version vectors, and replaces the table.
+
+The result follows these rules:
+
+* Two queues with the same name become one, with the larger size limit, and with the retention time of the
+  durable one if only one was durable.
+* A deleted queue or group stays deleted, however many deletions a side has missed.
+  <!-- promise: merge-queues-stay-deleted --> A queue returns only if the other side has since opened it or
+  sent to it, or if it expired while its reader was cut off.
+* A queue group gets the queues of both sides, and the policy of the older group.
 """
 
 from __future__ import annotations

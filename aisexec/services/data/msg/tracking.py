@@ -1,4 +1,7 @@
-"""Group tracking: notify local clients when the members of a queue group change, or it is deleted."""
+"""Group tracking: notify local clients when the members of a queue group change, or it is deleted.
+
+If a tracked group is deleted, tracking ends, and the C callback gets SA_AIS_ERR_NOT_EXIST.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Ends the waits of a client that may no longer use queues. Its open queues and held jobs stay."""
+"""Ends the waits of a client that may no longer use queues. Its open queues and held jobs stay.
+
+With `removal: first`, a `get` whose message has already left the queue waits until quorum returns, even if
+the queue is closed meanwhile.
+"""
 
 from __future__ import annotations
 

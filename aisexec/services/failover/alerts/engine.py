@@ -1,4 +1,14 @@
-"""The alert service: decides which node reports an event, and keeps the members' histories equal."""
+"""The alert service: decides which node reports an event, and keeps the members' histories equal.
+
+The member with the lowest node id sends each event once to each destination, and then confirms that to the
+other nodes. If it is lost before that, the partition with quorum repeats the event. A confirmed event is
+never repeated. <!-- promise: alert-once --> An alert is also repeated if the sender's guard process restarts
+during it, or if it fails after the sender was paused for more than 2 s.
+
+A partition without quorum finishes what it was sending. It then reports only its loss of quorum, and lasting
+failures of the services that are still assigned to its sender. The partition with quorum reports all other
+events of nodes and services, and reports each returning node once. <!-- promise: alert-partitions -->
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Runs the hooks of the services on this node. Nothing in the cluster waits for a hook."""
+"""Runs the hooks of the services on this node. Nothing in the cluster waits for a hook.
+
+AISEXEC_STOP_CAUSE has the first cause of a stop, and a later cause runs no hook. It is empty in the other
+states.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Turns the notices of the health model into the states and events that alerts report."""
+"""Turns the notices of the health model into the states and events that alerts report.
+
+Only the first nearly full queue is reported, and the recovery when all queues have room. A disk or a
+certificate has recovered after 45 s without a notice. A disk that is both slow and nearly full is reported as
+nearly full.
+"""
 
 from __future__ import annotations
 

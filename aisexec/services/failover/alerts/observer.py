@@ -1,6 +1,14 @@
 """Finds events by comparing the health model's verdicts with what has been reported.
 
 States are compared, and not changes, so a node that becomes the sender reports what its predecessor missed.
+
+Brief problems, such as a restart or a planned move, send no alert:
+
+* A state is reported once it has lasted 2 s, or somewhat longer with hundreds of services. Fencing is
+  reported at once.
+* A start, restart or takeover gets 30 s before the service is reported as failed. A planned move gets 5
+  minutes unless one of its actions fails, and so do the services that start `after` the moved one.
+* If `totem.lease` is set, a short outage is reported only if it outlasts the lease.
 """
 
 from __future__ import annotations

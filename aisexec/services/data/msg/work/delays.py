@@ -3,6 +3,15 @@
 A delayed job waits in an area of its own, which grants never look at. Every node notes on its monotonic clock
 when the job is due, but only a delivered Wake moves it. One member sends that message (see
 `DelayTransfer.waker`).
+
+A delay ends as soon as it is over and the queue is available, with these exceptions:
+<!-- promise: jobs-delay-ends -->
+
+* Each node that joins can lengthen it by the time for which the nodes synchronise.
+* After a stop of all nodes, a durable job is late by the outage, and after a power failure by at most a
+  minute more.
+* The delay starts again if the cluster continues without any node that knows the remaining time. A returning
+  node fetches those times in the background, and the last node that has them delays its shutdown for that.
 """
 
 from __future__ import annotations

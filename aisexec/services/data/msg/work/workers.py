@@ -1,4 +1,17 @@
-"""The workers on this node: their requests for jobs, the jobs that they hold, and the timeouts of those."""
+"""The workers on this node: their requests for jobs, the jobs that they hold, and the timeouts of those.
+
+The library finds a dropped job in a reference cycle only once a `get` has waited for 30 seconds. The count of
+unacknowledged jobs includes prefetched and reserved ones.
+
+When a worker takes one short job after another, its node reserves the next job for it, for at most 50 ms.
+With `max_deliveries=1`, no job is reserved.
+
+`job.deliveries` can be too low if all nodes stopped just as a delivery began, and on a node that was absent
+during one. It is too high if a node reserved the job and then failed.
+
+A `get` that times out or is interrupted during a membership change may still fetch a job. That job waits for
+the worker's next `get`, or returns to the queue within 30 seconds, without counting as a delivery.
+"""
 
 from __future__ import annotations
 

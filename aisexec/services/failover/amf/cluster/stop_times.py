@@ -6,6 +6,23 @@ whose times change announces no digest and keeps the longer time, until its guar
 runs.
 
 Stop times are not part of the ledger's charter, so that a node can start a new service while its peer is off.
+
+When the lease expires, a unit that only systemd can end has its processes killed at once, or with
+`RemainAfterExit=yes` at the stop timeout.
+
+In these cases, a service waits for the slowest service that may run on the lost node, and services ordered by
+`after` add up their times:
+
+* The service has a `mount` and a `cleanup` command, a program listed before a `mount`, or an agent without a
+  `stop` line.
+* It has a stop time, and another service runs `after` it.
+* The lost node has been absent since the cluster started, had different stop timeouts, or still ran steps
+  from an earlier `amf.conf`.
+* The quorum device's vote was interrupted, or a member has no quorum provider.
+
+A starting daemon reads the agents' default stop timeouts from their metadata. If `amf.conf` changes before
+that has finished, the daemon cannot tell how long a lost node with the old file needs to stop. It then allows
+60 s for each agent without a `stop` line, and starts no service until that time is over.
 """
 
 from __future__ import annotations

@@ -17,6 +17,9 @@ can break that, because a node drops the messages that were sent under another f
 3. `on_reload_position` compares a member's checksum with this node's. `is_consistent` is false until all
    participating members have sent the same one.
 4. If the nodes differ, `request_comparison` forces a new ring, and with it a new exchange.
+
+Without a quorum provider, a stopping node's services do not move one by one, and the operator's commands are
+not merged one by one after a partition.
 """
 
 from __future__ import annotations

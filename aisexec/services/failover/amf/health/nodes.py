@@ -1,4 +1,7 @@
-"""The health of nodes."""
+"""The health of nodes.
+
+A node that has been removed from `nodelist` stays in the list for as long as the cluster waits for it.
+"""
 
 from __future__ import annotations
 

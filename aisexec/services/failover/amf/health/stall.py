@@ -1,4 +1,11 @@
-"""The notice of a stalled ring. Each node makes its own, because no report would be delivered."""
+"""The notice of a stalled ring. Each node makes its own, because no report would be delivered.
+
+Once a member has lacked one message for 3 s and ten requests, every member's status is degraded, and names a
+node that lacks the message. Retransmissions that arrive sooner do not count as a stall.
+<!-- promise: stall-is-shown --> If one node's link is bad, the status blames no other node: it blames a
+receiver only if a third member gets the message, and a sender only if all other members, at least two, lack
+it. <!-- promise: stall-spares-good-node -->
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,11 @@
-"""The health of the members' state directories."""
+"""The health of the members' state directories.
+
+Each node makes a test write every 10 s, so even an idle node reports a full disk within about 11 s, and a
+hanging one within about 21 s.
+
+A bad disk can block a promotion for two reasons. A node must store its promotion before its replica accepts
+writes, and a primary's node must store that a returned replica is current again.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Remembers when each service entered its state. The health rules know only the age of their own facts."""
+"""Remembers when each service entered its state. The health rules know only the age of their own facts.
+
+The time in a state counts across failed attempts to start, and across the interruptions of a crash loop.
+"""
 
 from __future__ import annotations
 

@@ -8,6 +8,13 @@ each further one, plus each `validate-all`.
 
 aisexec.config.types.prerequisites decides what is skipped. aisexec.config.unit_inspection checks the units,
 and falls back on their files if systemd is slow or a node has many units.
+
+The first round runs 10 s after a start or a reload, and the next ones every 55 s. Only `service` blocks are
+checked. `validate-all` runs only for a first step, only where the service is stopped, and never for a replica
+or in maintenance. Its exit statuses 4, 5 and 6 are findings.
+
+`--allow-missing` accepts the findings that the command has shown, in addition to earlier ones. It shows up to
+50 for each node, and a failed `validate-all` only once the status has it.
 """
 
 from __future__ import annotations
