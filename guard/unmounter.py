@@ -2,6 +2,10 @@
 
 Its arguments are a step's directory, and the disk's mounts as ID:MAJOR:MINOR. The daemon has the guard run it
 as an ordinary command, so the guard may be of any release.
+
+The daemon runs it at its start, or when a `mount` step is added, if the disk is already mounted on the step's
+directory. It waits for quorum and for the end of maintenance, kills no process, and retries while the disk is
+busy. A service never adopts such a mount. A running mount unit or agent is stopped as a stray instead.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Find the lines of fstab(5) that mount a service's file system at boot. No device is opened for that."""
+"""Find the lines of fstab(5) that mount a service's file system at boot. No device is opened for that.
+
+systemd also ignores noauto if another line needs a path on the disk.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 At a start or a reload they are warnings, because the daemon must run for the sake of the other services. In a
 change that can still be refused, they are errors.
+
+A hazard is an error even with --allow-missing. It is only a warning if the change leaves its service as it
+is, or in a check of the files in use. A service with `enabled = no` is skipped.
 """
 
 from __future__ import annotations

@@ -1,6 +1,11 @@
 """Finds the exclusive disks that systemd mounts for a unit's start, and leaves mounted after its stop.
 
 A unit pulls a mount in even if that has noauto (systemd.unit(5), `RequiresMountsFor=`).
+
+The search follows the unit's dependencies, except for units that start at boot. The disk may be a step of a
+service in the `with` line, unless that service starts `after` the unit's. A service is also accepted if it
+has only one node, or if all its nodes are running and their file systems have different UUIDs. `config check
+--local` cannot compare those.
 """
 
 from __future__ import annotations

@@ -1,4 +1,13 @@
-"""Decides which foreign mounts the guard unmounts to free a disk, and explains those that stay."""
+"""Decides which foreign mounts the guard unmounts to free a disk, and explains those that stay.
+
+Only the disk's bind mounts and the mounts inside the disk are unmounted, and never lazily or by force. With
+shared mounts, a mount inside the disk also appears below a step that binds the disk. A stop of that step
+unmounts it in both places, even if the disk's own service keeps running.
+
+A mount stays, and fails the stop, if it is busy or belongs to another service's step. It also stays if its
+unmount would propagate outside the disk or into another namespace, as for a bind mount on /home while a unit
+has ProtectHome=yes. Nothing is cleared for the pool of a ZFS agent.
+"""
 
 from __future__ import annotations
 

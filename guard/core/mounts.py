@@ -3,6 +3,14 @@
 A disk is released when its device can be opened exclusively, because the kernel may write to it until then.
 A ZFS dataset is a disk that is released when no namespace mounts it. Any other file system is released when
 it is detached, and so is the mount of a disk that another step of the service still holds.
+
+A detached FUSE mount is unusable once its server has been stopped. In a planned stop, that server has the
+rest of the timeout to write back. An agent's own stop action runs before the guard frees a disk, and what it
+kills is not logged. With the Filesystem agent's force_unmount=false, nothing is killed.
+
+Several steps of one service may mount the same disk, as for btrfs subvolumes, and so may the Filesystem
+agents of several services. The last one to stop releases the disk. In any other case, a stop fails while
+another service has the disk mounted. The pool of a ZFS agent is released when `zpool list` lacks it.
 """
 
 from __future__ import annotations

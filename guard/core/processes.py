@@ -1,4 +1,13 @@
-"""A started program with all its descendants. It is released when none of them is left."""
+"""A started program with all its descendants. It is released when none of them is left.
+
+The guard also finds the processes that `su`, `runuser`, `setsid` or a login have moved to another session,
+user or cgroup, and needs no cgroups for that. <!-- promise: guard-finds-descendants -->
+
+If the guard is killed, each program's shim kills that program and its descendants, and the next guard stops
+everything else. <!-- promise: guard-killed --> If the shim is killed too, the next guard can find the
+descendants only by their cgroup. They then survive on a system without cgroups, or if a login has moved them
+to another cgroup.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 A unit's members are the unit, the sockets, timers and paths that trigger it, and the units that it triggers.
 The relations of those units are not followed.
+
+A member that another service names is left to that service, so the two services need a `with` line.
 """
 
 from __future__ import annotations

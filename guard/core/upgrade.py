@@ -7,6 +7,8 @@ same.
 
 The requests and the record must stay readable for later releases. Raise `SNAPSHOT_FORMAT` if an earlier guard
 could misread the state, so that it refuses a downgrade.
+
+The services keep running while the guard replaces itself. <!-- promise: guard-upgrades -->
 """
 
 from __future__ import annotations

@@ -7,6 +7,16 @@ slightly longer than the lease, so it disappears even if the guard is killed.
 The core decides which addresses the node holds. Their devices, routes and announcements follow from the
 kernel's state on every netlink event. An address always has a host prefix: with a wider one, an IPv4 address
 that arrives later in the same subnet would become its secondary, and be removed together with it.
+
+The probe takes an eighth of a second, and is repeated one second after the address was added.
+<!-- promise: amf-address-recheck --> Of two hosts that claim an address at once, the one with the lower MAC
+address gets it. <!-- promise: amf-address-tie -->
+
+Moving an address never affects the node's own addresses. If the interface has no other address in the subnet,
+the guard adds a subnet route with metric 4096. <!-- promise: amf-address-own --> The guard adds a deleted
+address again, and announces it again when the interface recovers or its MAC address changes.
+<!-- promise: amf-address-reachable --> The kernel removes the address when the lease expires, even if all of
+aisexec's processes have been killed. <!-- promise: amf-address-expires -->
 """
 
 from __future__ import annotations

@@ -7,6 +7,10 @@ The processes stay in their session. Without it, logind would remove the user's 
 RemoveIPC=, its shared memory.
 
 The session of a check or a stop command is not spared. A check that the shutdown ends there counts as failed.
+
+A shutdown does not spare a session that a unit opens more than a second after its start, unless the unit's
+main process is in it. Nor does it spare a unit of a user's own systemd once the step's session for that user
+has ended.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Finds and removes the copies of a mount in other mount namespaces. Only a helper calls this module."""
+"""Finds and removes the copies of a mount in other mount namespaces. Only a helper calls this module.
+
+Idle processes in such a namespace keep running, unless the disk cannot be unmounted there, or they could then
+write to the directory beneath the mount.
+"""
 
 from __future__ import annotations
 

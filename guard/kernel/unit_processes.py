@@ -5,6 +5,8 @@ Any other cgroup may have had processes before, so only the descendants in it do
 
 If a trigger or an operator has started such a unit, the guard needs an answer from systemd to find its
 processes.
+
+If PIDFile= names a process that an operator has started by hand, a stop also ends the operator's session.
 """
 
 from __future__ import annotations

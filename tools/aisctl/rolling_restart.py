@@ -1,4 +1,11 @@
-"""`aisctl service restart --rolling`: restarts a service on one node at a time."""
+"""`aisctl service restart --rolling`: restarts a service on one node at a time.
+
+Each program must stay healthy for a check interval plus check_timeout, or about 10 s without a check. A
+service that runs `with` a copy first moves to another one. If it cannot, the command warns and restarts the
+copy anyway. A service with failback, apart or prefer_apart is moved back to where it began, unless the
+command ends early, and then stays there as after any move. A service whose leader another program chooses,
+such as Patroni, is refused.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Parse `amf_aware`, which makes the program of a `service` block an SA-aware component."""
+"""Parse `amf_aware`, which makes the program of a `service` block an SA-aware component.
+
+When such a service is added to a running cluster, the first program that registers becomes active.
+"""
 
 from __future__ import annotations
 

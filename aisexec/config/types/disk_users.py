@@ -1,4 +1,9 @@
-"""Finds the services that mount each exclusive disk, and those that must not name the same one."""
+"""Finds the services that mount each exclusive disk, and those that must not name the same one.
+
+If the `nodes` of two such services overlap, `aisctl config apply` refuses to introduce the conflict, and a
+start or a reload warns of it. A mount on a second node then waits until the first has unmounted the disk. If
+the disk is already mounted on two nodes, both services are failed.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,14 @@
 """Decides which steps of a service keep running through a change of amf.conf.
 
 The units follow this decision, and `aisctl config diff` shows it.
+
+If one of several consecutive addresses changes, the others stay up. `cleanup` counts as the first step. The
+removal of a service's last `mount` also restarts the steps between it and the previous mount. An AMF-aware
+service restarts as a whole, unless only timeouts or checks change.
+
+A parameter is reloadable if the agent declares OCF 1.1 and `reload-agent`, and marks the parameter with
+reloadable="1". The monitor action runs after the reload. The `reload` action of older agents is not used,
+because many of them ignore the new value there.
 """
 
 from __future__ import annotations

@@ -10,6 +10,12 @@ they differ. A new amf.conf then takes effect through the definitions service.
 
 A reload without a preceding check comes from a corosync node. Each node then reads and applies its own file,
 as corosync does.
+
+A reload is also refused if the members differ in the key, cipher or hash, or would share no link and port.
+corosync-cfgtool exits with 7 after a refusal, and with 1 if only amf.conf has not taken effect. The cmap keys
+config.reload_status and config.reload_error_message then hold the error, and
+config.totemconfig_reload_in_progress is 0. The corosync-cfgtool of corosync 3.1.9 prints that message, and
+exits with 1.
 """
 
 from __future__ import annotations

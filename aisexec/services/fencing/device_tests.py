@@ -5,6 +5,10 @@ Pacemaker runs the action `monitor`, by pcs's default every 60 s, and tries it t
 
 The peer with the lowest id tests a node's devices, also after a reload, a rejoin or `aisctl node fence-test`.
 A node that is off is tested too, because the others must fence it again if they lose quorum or restart.
+
+Tests never switch power or storage access. A real fence never waits for a test, and also tries a device that
+has failed one. <!-- promise: fence-test-harmless --> `aisctl node fence-test` also fails if two nodes have
+the same plug or management board, unless their options name that device in different ways.
 """
 
 from __future__ import annotations

@@ -7,6 +7,10 @@ the wait for the lease.
 
 A device may need longer than the lease. A level that has begun to switch therefore runs to its end after the
 lease has released the node, because its proof still ends the lease of the key-value store's leader key.
+
+With `fence_required: no`, a power-off that has begun when the node's lease expires still finishes, but is not
+retried. <!-- promise: fence-outlasts-lease --> The wait for an absent node's lease or boot ends early if its
+device reports it as off, or if DLM needs it fenced.
 """
 
 from __future__ import annotations

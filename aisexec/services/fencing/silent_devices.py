@@ -11,6 +11,15 @@ A silent level is skipped and its agent is killed, which cannot take back a comm
 The level keeps its turn only if its queries fail at once while another level answers. It is used again when
 it has answered for one lease, or reports the peer as off. A device that is much slower than in its last test
 also counts as silent, which delays the failover.
+
+A device that answers delays no failover. <!-- promise: fence-answer-no-delay --> If the peer has not rejoined
+one lease after the device answers again, the race runs as usual. <!-- promise: fence-silent-race --> A custom
+command, an agent without a status, and a device that was already failing its tests are used without waiting
+for an answer. So is any device for `aisctl node fence` or a failed stop.
+<!-- promise: fence-silent-exceptions -->
+
+Both nodes can still send `off` if the devices' network fails just after they have answered, or if the fence
+begins before an answer is overdue, as at the end of maintenance mode.
 """
 
 from __future__ import annotations

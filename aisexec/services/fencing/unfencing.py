@@ -5,6 +5,9 @@ can write if the action takes effect late. And it is in a term that no cut-off p
 `two_node`, its peer must therefore be a member, have left cleanly or be confirmed off.
 
 A node checks its access periodically, and whenever it joins other nodes.
+
+A node unfences itself only while it has quorum and runs no services, and never while it is cut off.
+<!-- promise: unfence-not-cut-off --> It checks its access every 10 seconds.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Decides whether a member that cannot stop a service is fenced, reset or waited for."""
+"""Decides whether a member that cannot stop a service is fenced, reset or waited for.
+
+A member is also spared if the stop succeeds before the fence device acts, or if the step is an unmanaged copy
+or a component that a proxy controls. A spared member retries the stop every 5 seconds. If the stop has failed
+after its lease expired, it gets no services until the stop succeeds.
+"""
 
 from __future__ import annotations
 

@@ -9,6 +9,13 @@ a commit that any node has stored reaches every node in the end.
 
 Files make root run commands and contain passwords. A node therefore takes requests only from root, and sends
 and accepts files only if its traffic has been encrypted since the daemon started.
+
+A change is refused without quorum, while any node runs corosync, or if the configuration has changed since
+the preview. <!-- promise: apply-refusals --> A file is replaced atomically, and keeps its owner and mode.
+Only root can read an amf.conf that a change has created.
+
+Nor may a change leave the running nodes without quorum, or change the quorum settings while an absent node,
+unaware of the change, could get the quorum device's vote.
 """
 
 from __future__ import annotations

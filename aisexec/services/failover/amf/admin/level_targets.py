@@ -1,4 +1,8 @@
-"""Holds back a command that would demote a sound primary, until the successor is nearly level."""
+"""Holds back a command that would demote a sound primary, until the successor is nearly level.
+
+Nearly level means about two seconds behind. The command is refused if the target does not catch up at all for
+eight seconds, or if a position is unknown.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,11 @@
-"""Says which commands are refused because of the maintenance of single services (`Table.maintained`)."""
+"""Says which commands are refused because of the maintenance of single services (`Table.maintained`).
+
+A command is refused if it could stop such a service, or one that it needs. `aisctl config apply` refuses a
+new `with` or `after` for either, and refuses to rename a needed service or to take it from its node. A change
+that would restart a service that it runs `after` on its node is deferred. If one of its own steps is removed
+or changed, new steps of that kind in other services wait until the maintenance ends. A service that stops
+anyway stays in maintenance wherever it starts next.
+"""
 
 from __future__ import annotations
 

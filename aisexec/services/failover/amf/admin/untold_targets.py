@@ -1,4 +1,9 @@
-"""Holds back a planned move to a replica that has yet to start, or to be told of its primary."""
+"""Holds back a planned move to a replica that has yet to start, or to be told of its primary.
+
+During a promotion, or while replicas start, the standby of the node with the only current replica first waits
+up to eight seconds. It is then refused if another replica runs or is starting, and otherwise accepted.
+<!-- promise: amf-starting-replica -->
+"""
 
 from __future__ import annotations
 

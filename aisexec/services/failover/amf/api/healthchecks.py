@@ -1,4 +1,12 @@
-"""SA Forum healthchecks: AMF invokes a callback every period, or the component confirms its health itself."""
+"""SA Forum healthchecks: AMF invokes a callback every period, or the component confirms its health itself.
+
+A program does not fail a healthcheck while its calls wait for the ring or for a lost node, for up to 120 s.
+On a working ring, it gets no extra time. <!-- promise: amf-check-waits-for-ring -->
+
+A component in a `group` block or without saAmfCompInstantiateCmd is started and stopped by its operator. It
+gets work only while it is registered, and is told to stop if its node is isolated or it misses a healthcheck.
+After a missed check, the cluster fails over without waiting for the component, which must register again.
+"""
 
 from __future__ import annotations
 

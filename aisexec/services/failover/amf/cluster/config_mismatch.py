@@ -3,6 +3,10 @@
 The other nodes treat such a mismatched member as lost. The member stops its services and sends
 `MismatchIdle`, and the other nodes then take those services over. The member ignores the other nodes'
 messages and so cannot keep its table up to date. It discards the table, as if it had restarted.
+
+The agreed amf.conf is the most recent one, whether a node returns, partitions merge or the whole cluster
+starts. A new cluster uses the file that most nodes have, and the lowest node id decides a tie. Nodes send
+definitions to each other only if their traffic has been authenticated since the daemon started.
 """
 
 from __future__ import annotations

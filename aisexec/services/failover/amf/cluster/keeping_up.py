@@ -5,6 +5,11 @@ although its last reported position may include writes that no replica will ever
 
 A link that is down is no verdict, because post-demote cuts all links. It only degrades the service.
 silent_primary.py has the exception, which is a primary whose queries fail.
+
+Each node queries its server every 2 seconds. A semi-synchronous replica is stale at once if it lacks writes
+after its own restart, or after the primary has stopped waiting for it. A backlog or a failed query alone
+makes no replica stale. A server notices dropped packets only after about a minute, so until then the status
+says that its replica lacks writes.
 """
 
 from __future__ import annotations

@@ -3,6 +3,14 @@
 Services on a node in maintenance run without a lease, so other nodes must not take them over after a timeout.
 When a command ends maintenance, the node might be lost before the command reaches it. The other nodes
 therefore treat the node as "unleased" until it sends `LeaseConfirmed` itself.
+
+`aisctl maintenance on` is refused if other nodes might take over. That is so if this node has no quorum,
+<!-- promise: amf-maintenance-needs-quorum --> or if the absent nodes could reach quorum on their own, as one
+of two nodes can with a quorum device. <!-- promise: amf-maintenance-needs-cover --> It is also refused while
+the cluster waits for a lost node; with two_node, only if that node could fence this one.
+
+In maintenance, a failed stop is still retried, and a step that has not yet passed its first check has no
+start timeout. A service that is removed from amf.conf stops when the maintenance ends.
 """
 
 from __future__ import annotations

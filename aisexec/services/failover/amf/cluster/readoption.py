@@ -4,6 +4,11 @@ If the other nodes still have these services in their table, this node need not 
 restart looked like a brief partition. Otherwise this node claims the services with `NodeRunning`, and keeps
 those that are not active elsewhere. It also claims its services when a merge replaces its table with one that
 lacks them.
+
+After a crash, a step that was still starting is started again, unless it has had a check in maintenance. A
+service may move if all nodes that know where it runs are restarted, and then join a node with outdated
+information. All services may restart if one node is absent, another node's daemon crashes, and the rest lack
+quorum.
 """
 
 from __future__ import annotations

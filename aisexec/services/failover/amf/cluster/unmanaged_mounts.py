@@ -9,6 +9,9 @@ that report is delivered, and otherwise withdraws it. The table is not involved.
 
 Beside a member of release 1.13.0, nothing is reported. A node then presumes that every node which it has seen
 active still has the required disks.
+
+Planned moves are refused or wait while another node has a foreign mount. With `unfenced_takeover` or without
+a quorum provider, the foreign mount of an absent node counts for only a minute.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ only stay out of the way until that happens.
 A reload of systemd cancels the extensions that a unit has sent, and the guard reloads whenever it starts or
 stops a unit. So once a unit has outlasted its own timeout, the guard writes the longest extension into the
 unit's drop-in as TimeoutStartSec. A reload in the two seconds before that still ends the start.
+
+A unit that hangs after an extension may use the whole hour. A move is refused during the start, and a restart
+of the daemon waits for it. A standby, a shutdown and an expired lease end the start.
 """
 
 from __future__ import annotations

@@ -7,6 +7,9 @@ as the workload might be running.
 Many stop commands fail when there is nothing to stop, for example after the program has crashed. To find out
 whether a command behaves like that, the driver runs it up to twice before each start. If both runs succeed, a
 later non-zero exit status counts as a failed stop. Otherwise only a timeout counts as one.
+
+A timeout of the command before a start fails that start. When the lease expires, the guard kills the program
+at once and runs the command, even if the daemon is down.
 """
 
 from __future__ import annotations

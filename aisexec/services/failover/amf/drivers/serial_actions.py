@@ -2,6 +2,9 @@
 
 A unit's tasks, periodic monitors, notifications and the search for strays all request actions independently.
 Every request reaches the guard through `SerialActions`, so these callers need not coordinate.
+
+A node runs one action at a time for each resource, so `stop` waits until `monitor` has finished, unless the
+lease has expired. <!-- promise: amf-one-action -->
 """
 
 from __future__ import annotations

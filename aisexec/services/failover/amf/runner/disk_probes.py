@@ -1,6 +1,9 @@
 """Has the guard read the exclusive disks of a unit's `mount` steps, and judges the results.
 
 The probe is no part of a step's definition, so it changes no digest, and a `check` line does not replace it.
+
+A probe reads one block past the cache, and a second one if that fails, so one bad sector passes. The interval
+is at least 1 s, and 2 s after a failure. While a read hangs, LVM or DRBD cannot deactivate the device.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Keeps a leader's passed `takeover_check` from counting once the node has stopped leading."""
+"""Keeps a leader's passed `takeover_check` from counting once the node has stopped leading.
+
+Such a node counts as a target only once its check has passed again. <!-- promise: amf-former-leader -->
+"""
 
 from __future__ import annotations
 

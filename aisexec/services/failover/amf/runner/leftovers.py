@@ -8,6 +8,12 @@ for every leftover that could be the same resource under another definition.
 
 Keys say nothing about CSIs, so a leftover of an SA-aware unit holds back every added instance. That wait is
 in the table (`Table.awaited_leftovers`).
+
+Because one disk can have several names, a new step waits for all steps of its kind that were removed from
+other services. The kinds are mounts, addresses, units, programs, and each agent. Apart from these waits and
+those of cluster/replacements.py, a change that is deferred or cannot finish delays only the services that the
+same edit adds, and those that `with` or `after` connect to the changed one.
+<!-- promise: amf-edit-unrelated -->
 """
 
 from __future__ import annotations

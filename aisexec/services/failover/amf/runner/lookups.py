@@ -3,6 +3,11 @@
 A lookup reads the kernel's tables. Unlike the probes of prober.py it starts no process, and answers at once.
 
 A disk is never a boot stray, and only an early stray is unmounted. An address is always a late stray.
+
+A finding makes the service failed, or degraded if it is stopped. Disks are looked up in maintenance too. An
+address that is found is never removed, and one on `lo` or a dummy interface is ignored.
+<!-- promise: amf-foreign-address --> The lookup misses a UUID= or LABEL= without a link in /dev/disk, and a
+ZFS pool without a mounted dataset.
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""The probes that test this node: commands, network links, and the existence of systemd units."""
+"""The probes that test this node: commands, network links, and the existence of systemd units.
+
+A service avoids a node on which its systemd unit is missing or masked. The node notices an installed unit
+within 10 seconds. A start that lacks the device of an address does not count towards migration_threshold. A
+check that has failed during a short outage of the cluster's link is repeated before a service moves. Changing
+a node check restarts nothing.
+"""
 
 from __future__ import annotations
 

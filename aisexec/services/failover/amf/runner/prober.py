@@ -2,6 +2,18 @@
 
 lookups.py probes disks and addresses. No other component can be probed, because its check might get its
 answer from the copy on another node.
+
+A service whose stray cannot be stopped waits if an earlier `mount` or `agent` step would have to start first.
+With such strays on two nodes, it waits until one has stopped.
+
+Before a service starts, its node stops the strays that it has found, and asks systemd for running units, so
+that no disk is mounted over one. The start waits if that stop fails or maintenance forbids it.
+<!-- promise: amf-copy-before-start --> A running resource that no probe has found yet is left running when
+its step starts.
+
+An agent's resource counts as stopped if its probe exits with 7, 2 or 5, as in Pacemaker, or if the agent
+cannot be executed. After any other error, the resource is stopped before the service starts. The periodic
+probe ignores errors. <!-- promise: amf-probe-status -->
 """
 
 from __future__ import annotations

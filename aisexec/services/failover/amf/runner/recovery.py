@@ -2,6 +2,19 @@
 
 A `service` block counts its failures on each node, and moves at its `migration_threshold`. The OpenAIS
 formats escalate as the SA Forum specifies: restart the component, then restart its unit, then fail over.
+
+Steps that fail together count once. `aisctl node clear`, a change of the steps and a restart of the daemon
+also reset the count.
+
+A node without quorum still restarts failed steps until its lease expires, unless its daemon has just returned
+after 30 seconds or more. Failovers, promotions, and the recovery of replicas and AMF-aware applications wait
+for quorum. <!-- promise: amf-held-restart -->
+
+A start fails if it times out, or as soon as a systemd unit has ended without passing its first check. A
+service gives up on a node if a step fails to start twice in a row. If the service has reached its threshold
+and has no better node, a failure within 10 seconds of the start is enough. After giving up twice in 20
+minutes, the service avoids the node for 5 seconds. That delay doubles each time, up to 10 minutes.
+<!-- promise: amf-retry-backoff -->
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""What a replica's node does while its server receives and applies the last writes of a primary."""
+"""What a replica's node does while its server receives and applies the last writes of a primary.
+
+No failed check restarts the replica meanwhile if its server answers. A replica that is stopped while there is
+no primary gets up to 30 seconds to apply its relay log.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,10 @@ Agents end the replication in post-demote, and MariaDB's resets the relay log. S
 precede a promotion, and must not reach a replica whose primary may still write, or that has not applied all
 that it can get. A lost node sends no notification, and a restarting daemon misses those that are sent. Each
 node therefore compares what its replica is owed with the table.
+
+A replica gets no post-demote while its primary may still accept writes. For a lost node, it waits for the
+fence or the lease. <!-- promise: amf-no-early-post-demote --> The notification is also owed after a failed
+demotion.
 """
 
 from __future__ import annotations

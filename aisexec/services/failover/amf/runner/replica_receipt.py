@@ -4,6 +4,9 @@ The wait is part of the demotion, so the server keeps running, the replicas stop
 may still make a replica stale.
 
 The wait ends at once if the node has to stop everything, so it needs no share of the lease.
+
+The server is read-only meanwhile. The wait takes at most 30 seconds, and ends after five seconds without
+progress.
 """
 
 from __future__ import annotations

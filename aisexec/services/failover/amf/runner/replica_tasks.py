@@ -1,4 +1,7 @@
-"""The tasks that change a replica's role. runner/unit_tasks.py stops or fails the unit if they say so."""
+"""The tasks that change a replica's role. runner/unit_tasks.py stops or fails the unit if they say so.
+
+The replicas stop before their primary only if it cannot be stopped, or if their lease expires.
+"""
 
 from __future__ import annotations
 

@@ -9,6 +9,12 @@ interrupted, because it precedes the notification of a demotion, for which the p
 
 Nothing is repeated in maintenance. A repetition is killed if a start, a stop or a change of role needs the
 agent, but the first attempt is never interrupted.
+
+The repetitions continue across daemon restarts, and also end when the replica has started with that primary.
+Until a replica has been told, the service is degraded, and a stale replica stays stale. A current one becomes
+stale after five seconds, or when the primary is demoted as planned. A move to it waits for up to eight
+seconds, and is then refused. <!-- promise: amf-untold-replica --> So is the standby of the primary's node, if
+no other replica could take over.
 """
 
 from __future__ import annotations

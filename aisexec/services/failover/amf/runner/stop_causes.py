@@ -2,6 +2,11 @@
 
 The table has the cause of each stop that ends an assignment (table/stop_causes.py). The runner adds what only
 this node knows: the unit's own failure, its lease, and a local recovery that changes no assignment.
+
+A `drain` file causes a planned stop, unless another failing check also moves the service. A check that fails
+on all nodes does not count. <!-- promise: amf-drain --> If a unit's last `check` has failed, a planned stop
+first repeats it, at most 5 s apart. One pass keeps the stop planned, and `fall` failures in a row make it
+urgent. <!-- promise: amf-hung-stop -->
 """
 
 from __future__ import annotations

@@ -8,6 +8,12 @@ unclear. A rollback of amf.conf therefore finds no outdated record.
 
 A record of release 1.6.0 has no description, and is found by the service's name. admin/replica_edits.py
 refuses a rename while an absent node may still have such a record.
+
+A match by description also needs one node in common, and brings the agent's stored attributes along. The
+match is unclear if one edit changes both the name and the parameters, or if the agent changes without a
+primary, or for a second time, as in a rollback. It is also unclear if two services match one record, if a new
+service uses the agent and a node of a removed one, or if `standby` is removed and added again. A record that
+names no agent matches every new service with replicas once.
 """
 
 from __future__ import annotations

@@ -1,4 +1,15 @@
-"""Dependencies between groups: colocation (`with` in amf.conf) and start order (`after`)."""
+"""Dependencies between groups: colocation (`with` in amf.conf) and start order (`after`).
+
+Suppose that `shop` runs `with` `db`. A replicated `db` moves only to a replica that can be promoted. While
+any member has no quorum provider, `shop` never moves `db`. A node on which `shop` has failed is tried again
+after a clear, a move of `db` to it, a change of the steps of `shop`, or its restart. It is also tried if
+`shop` fails after it has worked elsewhere for 20 minutes.
+
+A failure of `shop` does not count while `db` is not up on its node, even without `after`. So it neither
+shortens a planned stop of `db` nor moves it, and `shop` restarts only after `db`.
+<!-- promise: amf-follower-waits --> Failures count as usual if `shop` is `optional`, if `db` has several
+copies, or if `db` runs `after` `shop`.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,10 @@ A semi-synchronous primary acknowledges a write once any one replica has receive
 what that replica has not applied. So the choice waits while a write may be on a server that it cannot use.
 
 Only current replicas are chosen, so the election does not affect the rules of the record, or their model.
+
+The agent's other scores are ignored. A tie goes to a move's target, then to a last primary that has not
+failed, and then to the replica that has applied the most. While the agent still elects, during an upgrade, it
+needs all replicas but one, and all of them after a full stop.
 """
 
 from __future__ import annotations

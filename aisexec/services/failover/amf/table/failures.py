@@ -3,6 +3,10 @@
 A unit is exhausted while its count is at or above the service's `migration_threshold`. Pacemaker bans such a
 node. Here it only becomes the last choice, so that a service with no better node keeps running.
 Among otherwise equal units, one whose last start has failed or whose disk has died comes last.
+
+After a failed start or a dead disk has driven a service off a node, the service is degraded until the step
+starts there or the node's count returns to zero. That node is still tried if no other is left.
+<!-- promise: amf-failed-start -->
 """
 
 from __future__ import annotations

@@ -5,6 +5,11 @@ nothing. However, nodes notice a shared fault at different moments. Whenever one
 group's other nodes therefore repeat their checks, and a service moves only between nodes that have reported
 the new result. A node that joins may itself have ended the others' failures, as the host that they ping. Its
 first result therefore has them repeat their failing checks.
+
+The repetition after a join delays no failover from a lost node. <!-- promise: amf-old-failure --> A node on
+which the link of a virtual IP has failed ranks last. In a tie, the checks of the services that run `with` the
+service decide, unless those are `optional`. Nothing moves to or from a node in maintenance. A service starts
+only after its nodes have reported their first results, except in a failover to a healthy standby.
 """
 
 from __future__ import annotations

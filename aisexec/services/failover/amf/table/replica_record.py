@@ -2,6 +2,11 @@
 
 The record is a persistent cluster attribute, so it is replicated, merged and stored like the attributes that
 OCF agents set. The attribute's timestamp serves as the record's version.
+
+If no node could store that a replica became stale, and all daemons that knew have restarted, the agent's
+scores decide, and the last primary wins a tie. If only the last primary's state disk could have had that
+record, and it still refuses writes when the daemon starts, nothing is lost: all other replicas then count as
+stale, even if that primary cannot start.
 """
 
 from __future__ import annotations

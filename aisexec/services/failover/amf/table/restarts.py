@@ -5,6 +5,12 @@ on other nodes.
 
 If a merge brings a table without these marks, the restarting unit repeats its report, unless its own daemon
 has restarted in between.
+
+With `restart_with = db` in `shop`, `db` waits for `shop` to stop only if both run on the same node. The
+restart of a standby or of the daemon has no effect on `shop`. If `db` has several running copies, the restart
+of one affects only its own node. `shop` is not restarted if it is in maintenance, or if a service in
+maintenance needs it. If `shop` has a replica on the node of `db`, the restart of `db` waits for quorum. All
+nodes must be members when the first `restart_with` is applied.
 """
 
 from __future__ import annotations

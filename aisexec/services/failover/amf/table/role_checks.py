@@ -2,6 +2,10 @@
 
 They travel in fitness reports, but do not rank a node. A node that does not lead has no fault, and a takeover
 check must have no influence on a failover.
+
+If no node leads, the alert waits 15 seconds for an election. `aisctl node what-if` assumes that a node that
+can take over wins the election, and a rehearsal leaves the service out. With a `leader_check`, one standby
+that passes the `takeover_check` keeps the service healthy. The result on the active node is ignored.
 """
 
 from __future__ import annotations

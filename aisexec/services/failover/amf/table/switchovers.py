@@ -4,6 +4,10 @@ A switchover lasts from the clean demotion of a primary to the next successful p
 its part in it, as replica/switchover.py keeps it.
 
 The roles only adjust the scores. None of them can make a stale replica current.
+
+If the old primary cannot take the service, the other current replicas are tried, and then the target again.
+Before that, the service waits for an old primary that is starting, or up to 30 seconds for one that is lost
+and not yet fenced. An old primary is stale if the target's node is lost before it has recorded its failure.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The demoted primary keeps its assignment for that purpose, even if a standby has locked its node. Going back
 removes that lock.
+
+An automatic move, such as a failback, waits for its target without a limit. If it goes back, it is not
+repeated for five minutes.
 """
 
 from __future__ import annotations

@@ -6,6 +6,10 @@ continue, the node stops its remaining services itself, and `NodeLeaving` releas
 `NodeStopping` is an obstacle for the node's units, as a lock of the node is, but nothing is stored.
 `NodeLeaving` holds until its node is in an open term again, so a daemon whose message has been delivered may
 exit during a synchronisation.
+
+A service first waits for those that run `after` it on other nodes, unless their stop fails or makes no
+progress for 30 seconds. There is no handover without quorum or a quorum provider, or with an AMF proxy on the
+node. It can also be skipped if the shutdown begins during a membership change or a reload.
 """
 
 from __future__ import annotations

@@ -7,6 +7,10 @@ stops, and never for another daemon, so any number of nodes can wait at once.
 If a change of votes is about to make the vote unnecessary, the node waits for its commit, and nothing stops.
 
 A mismatched member, such as a voter without amf.conf, has no table. The coordinator tells it when to go.
+
+The node gives up after 30 seconds in which no stop is within its timeout and nothing happens. It does not
+wait for services that are in maintenance, cannot be stopped, or run on a lost member. A failed stop gets no
+node fenced meanwhile. The wait for a change of votes takes at most a lease and five seconds.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 Their programs cannot outlast the daemon, so their units report the presence state TERMINATING. That is an
 obstacle like any other, and the scheduler does the rest. The next daemon reports its own presence states.
+
+The moves take at most 30 s. They need quorum, a ready standby and no maintenance.
 """
 
 from __future__ import annotations

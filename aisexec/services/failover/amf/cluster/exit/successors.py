@@ -2,6 +2,8 @@
 
 A promotion makes the old primary stale until it follows the new one. A shutdown in between would take the
 only current copy away.
+
+The delay is at most two minutes.
 """
 
 from __future__ import annotations

@@ -2,6 +2,14 @@
 
 Every action has a timeout of its own, so the daemon waits for its end and does not estimate it. Only retries
 could go on for ever. The daemon therefore stops waiting after a failure.
+
+The daemon extends systemd's TimeoutStopSec meanwhile. A restart also waits for demotions, and for a move to
+this node, but not for a service that fails. After a failed stop or an expired lease, the shutdown ends 60
+seconds after it began. If no stop has failed by then, the remaining `stop` timeouts are added.
+
+During a membership change, the daemon waits so that it can announce its shutdown: one minute, or five for a
+restart or a shutdown that takes quorum. If delivery is stalled, or the members have not yet agreed to renew
+the leases, it waits only a second.
 """
 
 from __future__ import annotations
