@@ -35,7 +35,8 @@ TOO_SLOW = frozenset({
 class Row(NamedTuple):
     """One promise in the table."""
 
-    page: Path
+    page: Path | None
+    """The page with the marker, or None if the marker is in a docstring."""
     identifier: str
     checks: tuple[str, ...]
     """The checker properties and the tests that verify the promise."""
@@ -58,9 +59,10 @@ def rows() -> Iterator[Row]:
     """Yield the table's rows. Each belongs to the page that the preceding heading links to."""
     page = None
     for line in TABLE.read_text(encoding="utf-8").splitlines():
-        if heading := re.match(r"## .*\((\S+\.md)(#\S+)?\)", line):
-            page = (TABLE.parent / heading[1]).resolve()
-        elif page and line.startswith("| ") and not line.startswith("| promise "):
+        if line.startswith("## "):
+            link = re.search(r"\((\S+\.md)\)", line)
+            page = (TABLE.parent / link[1]).resolve() if link else None
+        elif line.startswith("| ") and not line.startswith("| promise "):
             identifier, checks, mutations = line.strip("| ").split(" | ")
             yield Row(page, identifier.strip("`"), _names(checks), _names(mutations))
 

@@ -70,11 +70,15 @@ Advice.
 
 @pytest.mark.tier("test")
 def test_promises_and_rows_match_one_to_one() -> None:
-    marked = [name for page in MARKED for name in PROMISE.findall(page.read_text(encoding="utf-8"))]
-    listed = [row.identifier for row in ROWS]
+    marked = [
+        (path if path.suffix == ".md" else None, name)
+        for path in MARKED
+        for name in PROMISE.findall(path.read_text(encoding="utf-8"))
+    ]
+    listed = [(row.page, row.identifier) for row in ROWS]
     assert set(marked) - set(listed) == set(), f"these promises have no row in {WHERE}"
-    assert set(listed) - set(marked) == set(), f"these rows of {WHERE} have no marker"
-    assert len(marked) == len(listed) == len(set(listed)), "an identifier is used twice"
+    assert set(listed) - set(marked) == set(), f"these rows of {WHERE} have no marker on their page"
+    assert len(marked) == len(listed) == len({name for _, name in listed}), "an identifier is used twice"
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.identifier)
