@@ -1,4 +1,4 @@
-"""Reads the promise markers in the manual and in docstrings, and the table that says how each promise is checked."""
+"""Reads the promise markers of pages and docstrings, and the table that says how each promise is checked."""
 
 from __future__ import annotations
 
