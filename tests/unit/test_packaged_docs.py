@@ -14,6 +14,9 @@ from tests.harness.pages import ROOT
 
 pytestmark = pytest.mark.tier("test")
 
+STEPS = ("dh_installdocs", "dh_installchangelogs", "dh_compress")
+"""The steps of the build that copy or rename documents, in their order."""
+
 CHANGELOG = """\
 aisexec (1) unstable; urgency=low
 
@@ -30,8 +33,10 @@ def test_every_link_leads_to_a_packaged_file(tmp_path: Path) -> None:
     (tmp_path / "debian/changelog").write_text(CHANGELOG)
     for name in (ROOT / "debian/aisexec.docs").read_text().split():
         (shutil.copytree if (ROOT / name).is_dir() else shutil.copy)(ROOT / name, tmp_path / name)
-    steps = ["make", "-f", "debian/rules", "override_dh_installdocs", "override_dh_compress"]
-    subprocess.run(steps, cwd=tmp_path, env={"PATH": os.defpath}, check=True, capture_output=True)
+    rules = (ROOT / "debian/rules").read_text()
+    for step in STEPS:
+        command = ["debian/rules", f"override_{step}"] if f"\noverride_{step}:" in rules else [step]
+        subprocess.run(command, cwd=tmp_path, env={"PATH": os.defpath}, check=True, capture_output=True)
 
     installed = tmp_path / "debian/aisexec/usr/share/doc/aisexec"
     links = [
