@@ -169,7 +169,7 @@ def test_daemon_is_not_started_without_a_configuration(machine: DebianMachine) -
     """systemd skips the unit, because Proxmox VE starts it on nodes without a cluster, too."""
     machine.run("systemctl stop pacemaker corosync; rm /etc/corosync/corosync.conf")
     shutil.copy(package_for(this_release()), machine.path("/root/aisexec.deb"))
-    assert "write /etc/corosync/corosync.conf" in machine.run("apt-get install --yes /root/aisexec.deb")
+    assert "aisctl init --help" in machine.run("apt-get install --yes /root/aisexec.deb")
     machine.run("systemctl start corosync")
     status, output = machine.call("systemctl status --no-pager --full corosync")
     assert status != 0
