@@ -47,6 +47,7 @@ _HARMLESS: Final = re.compile(
     r"-[a-zA-Z]|--[a-z][a-z-]*|start|stop|status|reboot|on|off|true|false|/dev/[\w/.-]+"
 )
 _WORD: Final = re.compile(r"[A-Za-z_][\w.-]*")
+_NAME_LINE: Final = re.compile(r"(?:name|ring0_addr)\s*:\s*([\w.:-]+)")
 
 _IN_LOGS: Final = (
     re.compile(r"(\b[a-z][a-z0-9+]{1,15}://)\S+"),
@@ -74,10 +75,14 @@ class Redactor:
         """The other hidden words."""
         self._public: set[str] = set()
         """The names of nodes and services, which are worth keeping even if a command has them too."""
+        self._names: set[str] = set()
+        """The names that corosync.conf defines, with which a fence device's `node` line may begin."""
 
     def corosync_conf(self, data: bytes) -> str:
         """Return corosync.conf without secrets and comments. Every line keeps its number."""
         lines = without_mark(data).decode("utf-8", "backslashreplace").split("\n")
+        # A fence device may name its nodes before the nodelist does.
+        self._names.update(found[1] for line in lines if (found := _NAME_LINE.fullmatch(line.strip())))
         return "\n".join(line[: len(line) - len(line.lstrip())] + self._line(line.strip()) for line in lines)
 
     def _line(self, line: str) -> str:
@@ -127,9 +132,10 @@ class Redactor:
         if _SETTING.fullmatch(value) and not _COMMAND_KEY.fullmatch(key):
             return value
         words = self._split(value)
-        return " ".join(
-            self._word(word, words[place - 1] if place else None) for place, word in enumerate(words)
-        )
+        shown = [self._word(word, words[place - 1] if place else None) for place, word in enumerate(words)]
+        if key == "node" and words and words[0] in self._names:
+            shown[0] = words[0]
+        return " ".join(shown)
 
     def _split(self, text: str) -> list[str]:
         try:

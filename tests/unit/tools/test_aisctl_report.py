@@ -122,3 +122,10 @@ def test_a_short_password_is_hidden_only_as_a_word():
     redactor = Redactor()
     redactor.corosync_conf(b"amf {\n fence: fence_apc password=ab\n}\n")
     assert redactor.text("table ab") == "table ***"
+
+
+def test_a_fence_device_keeps_the_names_of_its_nodes():
+    device = "amf {\nfence_device {\nnode: alpha plug=1 alpha\nnode: Zq50 plug=2\n}\n}\n"
+    nodelist = "nodelist {\nnode {\nname: alpha\n}\n}\n"
+    for text in (device + nodelist, nodelist + device):
+        assert "node: alpha plug=1 ***\nnode: *** plug=2\n" in Redactor().corosync_conf(text.encode())
