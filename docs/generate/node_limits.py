@@ -154,6 +154,11 @@ FAILOVER: Final = (
     ),
     Limit("Program output kept for `aisctl status`", size(guard.OUTPUT_MAX), "Only the end is kept."),
     Limit(
+        "Output of a failed start or `prepare` command in the daemon's log",
+        f"{count(amf.LOGGED_LINES_MAX)} lines, or {size(guard.OUTPUT_MAX)}",
+        "Only the end is logged.",
+    ),
+    Limit(
         "Processes that one `saAmfPmStart` call monitors, including child processes",
         count(watches.WATCHED_MAX),
         "Further processes are not monitored.",

@@ -21,7 +21,7 @@ def import_(file: str, corosync: str | None, *, is_complete: bool) -> int:
     FILE is a CIB (cibadmin -Q), the output of `pcs config` or `crm configure show`, or a keepalived.conf. The
     name - reads standard input. The report on standard error gives the line of everything that is not
     converted or has another meaning. A service that would be unsafe without it is commented out. The exit
-    status is 3 if anything is not converted.
+    status is 3 if anything is not converted, and 1 if the file cannot be read or exceeds a limit.
 
     Comments show the fence settings for corosync.conf without passwords. --corosync and --json include them.
 
