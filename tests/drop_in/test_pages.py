@@ -201,7 +201,7 @@ def test_services(site: Site) -> None:
     page.end()
 
     page = Page("health", site)
-    page.type_with("aisctl service history db", "gamma", {"db": "web"})
+    page.type_with("aisctl service history", "gamma", {"history": "history web"})
     page.type("aisctl node what-if alpha", "gamma")
 
     page = Page("aisctl", site)

@@ -1,4 +1,4 @@
-"""The SA Forum AMF calls that components make. docs/programming/amf.md lists their error codes."""
+"""The SA Forum AMF calls that components make. docs/reference/errors.md lists their error codes."""
 
 from __future__ import annotations
 
