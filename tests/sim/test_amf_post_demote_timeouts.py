@@ -84,20 +84,23 @@ def test_action_of_another_agent_is_not_repeated(world):
 
 
 @pytest.mark.tier("ci")
-@pytest.mark.parametrize("applied", [899, 900])
-def test_replica_that_has_applied_all_is_promoted_although_no_attempt_ends(world, applied):
+@pytest.mark.parametrize(("backlog", "gain"), [(0, 0), (1, 0), (0, 1)])
+def test_replica_that_has_applied_all_is_promoted_although_no_attempt_ends(world, backlog, gain):
     """The real agent never ends the action beside MySQL 8.0.26, nor a repetition beside any server."""
     lose_primary(world)
-    columns = {5: "bin.000002", 6: "900", 9: "bin.000002", 21: str(applied)}
-    output = "status\n" + "\t".join(columns.get(place, "") for place in range(50))
     kernel = world.node("node2").guard.kernel
     usual = kernel.find_program
 
+    def answer(process):
+        read = 900 + gain * int(world.site.now)  # the replica may still be reading from the old primary
+        columns = {5: "bin.000002", 6: read, 9: "bin.000002", 21: read - backlog}
+        process.finish(0.1, 0, "status\n" + "\t".join(str(columns.get(place, "")) for place in range(50)))
+
     def find_program(process):
-        is_query = process.argv[-1].endswith(RELAY_LOG_QUERY)
-        return (lambda process: process.finish(0.1, 0, output)) if is_query else usual(process)
+        return answer if process.argv[-1].endswith(RELAY_LOG_QUERY) else usual(process)
 
     kernel.find_program = find_program
     play(world, f"run {TIMEOUT}")
-    assert ("promote" in calls(world)) == (applied == 900)
-    assert calls(world).count("post-demote") == (2 if applied == 900 else 3)
+    is_done = not (backlog or gain)
+    assert ("promote" in calls(world)) == is_done
+    assert calls(world).count("post-demote") == (2 if is_done else 3)

@@ -208,10 +208,12 @@ def is_login_refused(output: str) -> bool:
     return _LOGIN_ERROR.search(output) is not None
 
 
-def has_applied_relay_log(output: str) -> bool:
-    """Return True if the output of RELAY_LOG_QUERY shows that the server has applied all that it has read."""
+def end_of_relay_log(output: str) -> list[str]:
+    """Read the output of RELAY_LOG_QUERY. Return each source's position if all that was read is applied."""
     rows = [row for row in (line.split("\t") for line in output.split("\n")) if len(row) > 1]
-    return bool(rows) and all(map(_is_applied, rows))
+    if not all(map(_is_applied, rows)):
+        return []
+    return [f"{row[MASTER_LOG_FILE]}:{row[READ_MASTER_LOG_POS]}" for row in rows]
 
 
 def _is_applied(status: list[str]) -> bool:

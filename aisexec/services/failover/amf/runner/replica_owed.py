@@ -38,6 +38,9 @@ from aisexec.services.failover.amf.table.state import has_single_active
 PRIMARY_END_TIME: Final = 10.0
 """Seconds for a crashed primary's monitor, demotion and stop."""
 
+QUIET_TIME: Final = 5.0
+"""The seconds for which a replica has to read nothing, before post-demote counts as done without its end."""
+
 
 class FormerPrimaries:
     """Runs the owed notify actions of a unit's replica. Calls `on_change` when one has ended."""
@@ -234,24 +237,31 @@ class FormerPrimaries:
     def _on_result(self, nodeid: int, operation: str, result: Ran) -> None:
         """Count a failed action as done too, because it must not hold up a failover."""
         if operation == "demote" and result.timed_out and self._may_repeat_post_demote:
-            self._ask_about_relay_log(nodeid)
+            self._ask_about_relay_log(nodeid, [])
         else:
             self._finish(nodeid, operation, stays_owed=False)
 
-    def _ask_about_relay_log(self, nodeid: int) -> None:
+    def _ask_about_relay_log(self, nodeid: int, earlier: list[str]) -> None:
         """Ask the server whether post-demote has anything left to do.
 
         The `mysql` agent waits for certain texts in the process list. They never appear once it has stopped
-        the I/O thread, and MySQL has reworded them in 8.0.26.
+        the I/O thread, and MySQL has reworded them in 8.0.26. There, that thread may still be reading from
+        the demoted primary, so the answer has to equal an `earlier` one.
         """
         replica = self._unit.replica
-        assert replica is not None
+        host = self._unit.env.host
+        if replica is None:  # a reload has come between the two queries
+            self._finish(nodeid, "demote", stays_owed=False)
+            return
 
         def on_answer(result: Ran) -> None:
-            is_applied = not result.status and mariadb.has_applied_relay_log(result.output)
-            self._finish(nodeid, "demote", stays_owed=not is_applied and self._may_repeat_post_demote)
+            end = [] if result.status else mariadb.end_of_relay_log(result.output)
+            if end and not earlier:
+                host.dispatcher.call_later(lambda _: self._ask_about_relay_log(nodeid, end), QUIET_TIME)
+                return
+            is_done = bool(end) and end == earlier
+            self._finish(nodeid, "demote", stays_owed=not is_done and self._may_repeat_post_demote)
 
-        host = self._unit.env.host
         command = mariadb.agents_command(dict(replica.env), mariadb.RELAY_LOG_QUERY)._replace(leased=False)
         name = f"{NODE_CHECK_PREFIX}relay log from node {nodeid} of {replica.name}"
         host.programs.run(host.dispatcher.register(on_answer), name, command, ANSWER_TIME)

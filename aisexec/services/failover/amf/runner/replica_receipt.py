@@ -3,7 +3,8 @@
 The wait is part of the demotion, so the server keeps running, the replicas stop only afterwards, and the node
 may still make a replica stale.
 
-The wait ends at once if the node has to stop everything, so it needs no share of the lease.
+The wait ends at once if the node has to stop everything, so it needs no share of the lease. A unit that a
+reload has removed gets no reports, so it publishes its position without waiting for the replicas.
 
 The server is read-only meanwhile. The wait takes at most 30 seconds, and ends after five seconds without
 progress.
@@ -25,6 +26,7 @@ from aisexec.exit_limits import (
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.replica.poller import ANSWER_TIME
+from aisexec.services.failover.amf.runner.stop_causes import is_stop_planned
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.last_position import includes
 from aisexec.services.failover.amf.table.positions import report_of, reported, uses_positions
@@ -52,16 +54,32 @@ class Receipt:
 
     def run(self) -> Task:
         """Run after a demote action that has succeeded."""
-        unit = self._unit
         if not self._is_sound:
             return
         deadline = self._now + RECEIPT_WAIT_MAX - RECORD_WAIT_MAX
         position = yield from self._ask()
         if position is not None and self._is_sound:
-            unit.agent.last_position.publish(position)
-            yield from self._wait(lambda: self._is_any_gaining(position), deadline)
-        if self._may_wait:
+            self._publish(position)
+            yield from self._wait(lambda: self._has_reports and self._is_any_gaining(position), deadline)
+            if self._is_sound:
+                self._publish(position)
+        if self._may_wait and self._has_reports:
             yield from self._leave_behind(self._known_to_lack(position))
+
+    def _publish(self, position: str) -> None:
+        """Publish the position, with the nodes that are known to have received it so far."""
+        unit = self._unit
+        table = unit.env.host.table
+        receivers = []
+        for other in (table.cluster.units[number] for number in unit.group.units):
+            state = reported(table, other)
+            if other.nodeid != unit.config.nodeid and state and includes(other, state.received, position):
+                receivers.append(other.nodeid)
+        unit.agent.last_position.publish(position, receivers)
+
+    @property
+    def _has_reports(self) -> bool:
+        return not self._unit.records.is_removed
 
     @property
     def _now(self) -> float:
@@ -72,7 +90,8 @@ class Receipt:
         """True for the record's primary, unless it has failed, or its node has to stop everything at once."""
         unit = self._unit
         host = unit.env.host
-        if host.mode is Mode.STOP or unit.records.is_removed or self._replica.name in unit.env.faults:
+        is_urgent = not is_stop_planned(unit) if unit.records.is_removed else host.mode is Mode.STOP
+        if is_urgent or self._replica.name in unit.env.faults:
             return False
         is_recorded = host.table.replica_record(unit.group).primary == unit.config.nodeid
         return uses_positions(host.table, unit.group) and is_recorded
@@ -100,7 +119,10 @@ class Receipt:
         state = poller.state if poller.answer.began_at >= asked_at else None
         if state is not None and not state.is_writable:
             return state.applied
-        if self._may_wait:
+        if state is not None and unit.records.is_removed:
+            # Such a unit gets no pre-demote, in which MariaDB's agent ends the writes.
+            unit.agent.last_position.publish(state.applied, None)
+        elif self._may_wait:
             cause = "its server still accepts writes" if state else poller.answer.problem or "no answer"
             label = unit.group.label
             text = f"The demotion of {label} waits for no replica, because its last position is unknown: "
@@ -160,6 +182,6 @@ class Receipt:
 
         try:
             unit.neighbours.on_switchover()
-            yield from self._wait(is_any_current, self._now + RECORD_WAIT_MAX)
+            yield from self._wait(lambda: self._has_reports and is_any_current(), self._now + RECORD_WAIT_MAX)
         finally:
             unit.agent.left_behind = frozenset()

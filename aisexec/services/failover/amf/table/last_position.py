@@ -6,6 +6,9 @@ a loss.
 Each candidate is compared with the attribute. The record alone would not do: the version that drops a replica
 can be lost with the primary's node, and a replica with an unknown position is not dropped.
 
+A restart of Redis can end the history in which offsets compare, so the attribute also lists the *receivers*:
+the nodes whose replicas have reported that position. A restarted replica that is not listed may lack it.
+
 A failed query or a restart of the daemon can leave the attribute unset. While the demoted server runs, its
 final report stands in. Without that report only the old primary can be promoted, so a move goes back. Once
 that server has stopped, the demotion counts as a loss.
@@ -16,6 +19,7 @@ workers, MariaDB's agent would reset a relay log that is not applied.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
@@ -23,13 +27,23 @@ from aisexec.exit_limits import RECEIPT_WAIT_MAX
 from aisexec.services.failover.amf.positions import Order, database_of
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.fitness import Choice
-from aisexec.services.failover.amf.table.positions import final, has_reported_final, reported, uses_positions
+from aisexec.services.failover.amf.table.positions import (
+    final,
+    has_reported_final,
+    is_redis,
+    reported,
+    uses_positions,
+)
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, QUIESCED, STANDBY
 from aisexec.services.failover.amf.table.replica_record import EPOCH, RECORD_PREFIX, DataState, ReplicaRecord
-from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.failover.amf.table.state import Table, scopes
+from aisexec.services.failover.amf.table.stored_positions import followed_key
 from aisexec.services.failover.amf.table.switchovers import is_source
 
 LAST_POSITION_PREFIX: Final = "aisexec-ended-"
+
+_WRITABLE: Final = "writable"
+"""Replaces the receivers if the server could write on until its stop. The position is then a lower bound."""
 
 
 def last_position_key(table: Table, group: Group, nodeid: int) -> AttributeKey:
@@ -38,19 +52,28 @@ def last_position_key(table: Table, group: Group, nodeid: int) -> AttributeKey:
     return AttributeKey(0, f"{LAST_POSITION_PREFIX}{nodeid}-{record}", persistent=True)
 
 
-def last_position_text(record: ReplicaRecord, position: str) -> str:
+def last_position_text(record: ReplicaRecord, position: str, receivers: Iterable[int] | None) -> str:
     """Return the value of that attribute. The next epoch of the record makes it void."""
-    return f"{record.version // EPOCH} {position}"
+    listed = _WRITABLE if receivers is None else ",".join(map(str, sorted(receivers)))
+    return f"{record.version // EPOCH} {listed} {position}"
 
 
 def last_position(table: Table, group: Group) -> str | None:
     """Return where the record's primary has ended, or None unless it was demoted as a sound primary."""
+    position, receivers = _published(table, group)
+    return None if _WRITABLE in receivers else position
+
+
+def _published(table: Table, group: Group) -> tuple[str | None, list[str]]:
+    """Return the last position, and the node ids of its receivers."""
     if not uses_positions(table, group):
-        return None
+        return None, []
     record = table.replica_record(group)
     text = table.attributes.value(last_position_key(table, group, record.primary)) or ""
-    prefix = last_position_text(record, "")
-    return text.removeprefix(prefix) if text.startswith(prefix) else None
+    match text.split(" ", 2):
+        case epoch, receivers, position if epoch == str(record.version // EPOCH):
+            return position, receivers.split(",")
+    return None, []
 
 
 def unpublished_source(table: Table, group: Group) -> Unit | None:
@@ -91,23 +114,39 @@ def _is_exempt(table: Table, unit: Unit) -> bool:
 
 
 def may_lack_last_position(table: Table, unit: Unit) -> bool:
-    """Return True if there is a last position, and the replica's report does not show it as received.
-
-    A restart of Redis can end the history in which offsets compare. The record alone then decides.
-    """
+    """Return True if the primary's end was planned, and the replica is not known to have its last writes."""
     if _is_exempt(table, unit):
         return False
     group = table.cluster.groups[unit.group]
-    last = last_position(table, group)
+    last, receivers = _published(table, group)
     if source := unpublished_source(table, group):
         ended = final(table, source)
         if ended is None:
             return True
         last = ended.applied
     if last is None:
+        return is_redis(unit) and _has_missed_handover(table, group, unit)
+    state = reported(table, unit)
+    if state is None:
+        return True
+    order = _compare(unit, state.received, last)
+    if order is Order.INCOMPARABLE:  # for MariaDB, the election decides
+        return is_redis(unit) and str(unit.nodeid) not in receivers
+    return not order.has_all
+
+
+def _has_missed_handover(table: Table, group: Group, unit: Unit) -> bool:
+    """Return True if a replica may have restarted, and only an operator keeps the last primary out.
+
+    A power failure has then come before the demotion. Without the standby, that primary would win.
+    """
+    last = table.ties.units.get((group.number, table.replica_record(group).primary))
+    if last is None or not any(key in table.admin for key in scopes(last)):
         return False
     state = reported(table, unit)
-    return state is None or _compare(unit, state.received, last) in (Order.BEHIND, Order.DIVERGED)
+    if state is None:
+        return not has_reported_final(table, unit)
+    return table.attributes.value(followed_key(table, unit)) != state.run
 
 
 def has_backlog(table: Table, unit: Unit) -> bool:

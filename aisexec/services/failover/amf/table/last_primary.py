@@ -10,10 +10,15 @@ the last primary's score, and lets it win a tie.
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.failover.amf.positions import REDIS, Order, database_of
+from aisexec.services.failover.amf.positions import REDIS, Order
 from aisexec.services.failover.amf.table.fitness import Choice
 from aisexec.services.failover.amf.table.last_position import last_position
-from aisexec.services.failover.amf.table.positions import has_reported_final, reported, uses_positions
+from aisexec.services.failover.amf.table.positions import (
+    has_reported_final,
+    is_redis,
+    reported,
+    uses_positions,
+)
 from aisexec.services.failover.amf.table.records import STANDBY
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.failover.amf.table.stored_positions import followed_key
@@ -38,7 +43,7 @@ def by_last_primary(table: Table, group: Group, choice: Choice) -> Choice:
     will_start = has_room and last.number in choice.units and is_awaited
     if will_start or is_joining(table, last.nodeid):
         return choice._replace(scores={})
-    if last.number in scores and _is_redis(table, last):
+    if last.number in scores and is_redis(last) and uses_positions(table, group):
         others = [table.cluster.units[one] for one, score in scores.items() if score > scores[last.number]]
         if not all(has_reported_final(table, other) for other in others):
             return choice._replace(scores={})
@@ -48,11 +53,6 @@ def by_last_primary(table: Table, group: Group, choice: Choice) -> Choice:
     if scores.get(last.number) == best:
         return choice._replace(scores={**scores, last.number: best + 1})
     return choice._replace(scores=scores)
-
-
-def _is_redis(table: Table, unit: Unit) -> bool:
-    is_redis = unit.replica is not None and database_of(unit.replica) is REDIS
-    return is_redis and uses_positions(table, table.cluster.groups[unit.group])
 
 
 def _may_outrank(table: Table, other: Unit, last: Unit) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.failover.amf.messages import PositionReport
-from aisexec.services.failover.amf.positions import ServerState, database_of
+from aisexec.services.failover.amf.positions import REDIS, ServerState, database_of
 from aisexec.services.failover.amf.table.promotions import possible_primaries, promotions
 from aisexec.services.failover.amf.table.state import Table
 
@@ -20,6 +20,11 @@ def uses_positions(table: Table, group: Group) -> bool:
     if replica is None or table.protocol_level < LEVEL_2_0_0:
         return False
     return database_of(replica) is not None and table.guards_replicas(group)
+
+
+def is_redis(unit: Unit) -> bool:
+    """Return True for a replica whose restart can end the history in which its positions compare."""
+    return unit.replica is not None and database_of(unit.replica) is REDIS
 
 
 def report_of(table: Table, unit: Unit) -> PositionReport | None:

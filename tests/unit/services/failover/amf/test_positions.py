@@ -205,9 +205,9 @@ def test_mariadb_query_has_the_default_socket_of_the_installed_agent(tmp_path, m
 @pytest.mark.parametrize(("case", "is_applied"), [("level", True), ("backlog", False), ("alone", False)])
 def test_relay_log_counts_as_applied_only_if_the_server_shows_that(version, case, is_applied):
     status = "".join(line for line in OUTPUTS[version][case].split("\n") if line.count("\t") > 10)
-    assert mariadb.has_applied_relay_log(f"Enter password: status\n{status}") == is_applied
+    assert bool(mariadb.end_of_relay_log(f"Enter password: status\n{status}")) == is_applied
     cuts = (status[start:] for start in range(status.find("\t") + 1, len(status)))
-    assert is_applied or not any(map(mariadb.has_applied_relay_log, cuts))
+    assert is_applied or not any(map(mariadb.end_of_relay_log, cuts))
 
 
 # Redis.
