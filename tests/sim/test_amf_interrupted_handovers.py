@@ -71,7 +71,8 @@ def test_edit_that_takes_the_primarys_node_from_the_service(agent):
     with databases(3, agent, lines=("every = 2s", "nodes = node1 node2")) as cluster:
         fall_behind(cluster)
         cluster.world.services["db"][-1] = "nodes = node2 node3"
-        cluster.play(APPLY)
+        cluster.play(APPLY, "run 15")
+        assert "node1 back into the `nodes` of db" in cluster.text()
         cluster.world.services["db"][-1] = "nodes = node1 node2"
         assert_waits_for_node1(cluster, APPLY)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from aisexec.config.types.cluster import Unit
 from aisexec.services.failover.amf.health.replicas import promote
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, list_units
-from aisexec.services.failover.amf.health.targets import remedy
+from aisexec.services.failover.amf.health.targets import remedy, restore_last_primary
 from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.table.last_position import (
     has_backlog,
@@ -83,5 +83,6 @@ def _lacks_last_writes(service: ServiceFacts, units: list[Unit]) -> Verdict:
     reason = f"No replica is promoted, because {list_units(units)} may lack the last writes of {name}."
     forced = promote(service.group, units[0], given=Condition(Fact.DATA_LOST, (name,)))
     is_coming = any(unit in service.present and service.table.is_in_service(unit) for unit in last)
-    advice = remedy(service.view, last) | Advice.of(forced)
+    advice = remedy(service.view, last) | restore_last_primary(service.view, service.group)
+    advice |= Advice.of(forced)
     return Verdict(Health.FAILED, reason, advice, in_transition=is_coming)

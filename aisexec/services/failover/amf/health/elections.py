@@ -8,7 +8,7 @@ from typing import Final
 from aisexec.config.types.cluster import Unit
 from aisexec.services.failover.amf.health.replicas import BARRED, NO_DISK, promote, read_database_log
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, list_problems, list_units
-from aisexec.services.failover.amf.health.targets import remedy
+from aisexec.services.failover.amf.health.targets import remedy, restore_last_primary
 from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.positions import Order
 from aisexec.services.failover.amf.table.elections import Cause, Election, compare, elect, runs
@@ -102,7 +102,7 @@ def _bar(table: Table, unit: Unit) -> str:
 def _repair(service: ServiceFacts, awaited: Sequence[Unit]) -> Advice:
     """Return the steps that can end the wait without a loss."""
     table = service.table
-    advice = remedy(service.view, awaited)
+    advice = remedy(service.view, awaited) | restore_last_primary(service.view, service.group)
     for unit in awaited[:NAMED_MAX]:
         if runs(table, unit) and _received(table, unit) is None:
             advice |= Advice.of(read_database_log(unit))

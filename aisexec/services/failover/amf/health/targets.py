@@ -14,7 +14,17 @@ from aisexec.services.failover.amf.table.failures import start_failure
 from aisexec.services.failover.amf.table.role_checks import takeover_doubt
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
-from aisexec_ipc.status.advice import NAMED_MAX, NO_ADVICE, Act, Advice, Condition, Fact, act, aisctl
+from aisexec_ipc.status.advice import (
+    NAMED_MAX,
+    NO_ADVICE,
+    Act,
+    Advice,
+    Condition,
+    Fact,
+    act,
+    aisctl,
+    configure,
+)
 
 NO_VOTE: Final = "the node has no quorum, because the quorum device does not vote for it"
 NOT_ADMITTED: Final = "the cluster has not yet agreed to add the node"
@@ -105,6 +115,16 @@ def remedy(view: View, units: Iterable[Unit]) -> Advice:
     for _, steps in sorted((entry for entry in ranked if entry[1]), key=lambda entry: entry[0])[:NAMED_MAX]:
         advice |= steps
     return advice | view.bring_back({unit.nodeid for unit in units})
+
+
+def restore_last_primary(view: View, group: Group) -> Advice:
+    """Return the advice to undo an edit that has taken the last primary's node out of the service."""
+    table = view.table
+    last = table.replica_record(group).primary
+    is_removed = last not in view.names or (last in view.absences and view.absences[last].is_removed)
+    if is_removed or last in table.nodes_of(group):
+        return NO_ADVICE
+    return configure(f"put {view.names[last]} back into the `nodes` of {group.label}, and apply amf.conf")
 
 
 def _remedy(view: View, unit: Unit) -> tuple[int, Advice]:
