@@ -115,6 +115,8 @@ def test_job_of_a_lost_node_waits_for_the_backoff_of_its_worker(new_cluster: New
         wait_until(lambda: not queue.counts().unacknowledged, PATIENT, "the job is back")
         job = queue.get(PATIENT)
         assert (job.data, job.deliveries) == (b"bad", 2)
+        # A node grants a job before the others have its request. They cannot count a delivery without that.
+        wait_until(lambda: any(holders(cluster[1])), PATIENT, "another node knows of the delivery")
         cluster[2].kill()
     with worker(cluster[1]) as queue:
         wait_until(lambda: queue.counts().delayed == 1, PATIENT, "the job is delayed")
