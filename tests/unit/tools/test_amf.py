@@ -192,6 +192,7 @@ def test_check_validates_a_file_against_the_nodelist(tmp_path, monkeypatch, caps
     main_file = tmp_path / "corosync.conf"
     main_file.write_text(
         "totem {\n version: 2\n transport: udpu\n}\n"
+        f"system {{\n state_dir: {tmp_path}\n}}\n"
         f"nodelist {{\n node {{\n  ring0_addr: {address}\n  nodeid: 1\n  name: alpha\n }}\n}}\n"
     )
     monkeypatch.setattr("aisexec_tools.aisctl.config.Files", MagicMock(side_effect=LibraryError("no daemon")))
