@@ -1,12 +1,12 @@
-"""A replacement for `typing.NamedTuple` whose classes are faster to define, for the IPC structures.
+"""A replacement for `typing.NamedTuple` whose classes are faster to define and take less memory.
 
 Commands that scripts call in loops define up to a hundred structures each time they start.  Compared with
 `typing.NamedTuple`, this saves 19 % of the instructions of `corosync-cmapctl -h` (126 instead of 156 million)
 and 31 % of `corosync-quorumtool -h` (150 instead of 219 million), counted by cachegrind under `python3.11 -S`
 with cached bytecode.
 
-The classes also take less memory, but creating an instance is slower.  The daemon therefore uses them for its
-configuration, status and commands, and not for messages.
+The daemon defines many hundreds of structures and locks its memory, so its services use these classes too.
+A module that declares one needs `from __future__ import annotations`.
 """
 
 from __future__ import annotations
@@ -18,14 +18,15 @@ if TYPE_CHECKING:
 else:
     from _collections import _tuplegetter  # the field accessor of collections.namedtuple
 
-    def _new(cls, *values, **named):
-        fields = cls._fields
-        if named or len(values) != len(fields):
-            missing = len(fields) - len(values)
-            if named or not 0 < missing <= len(cls._last_defaults):
-                return cls._fill(values, named)
-            values += cls._last_defaults[-missing:]
-        return tuple.__new__(cls, values)
+    def _first_new(cls, /, *values, **named):
+        """Compile the constructor at its first use, because a process uses few of its structures."""
+        owner = next(each for each in cls.__mro__ if "_fields" in vars(each))
+        fields = "".join(f"{field}, " for field in owner._fields)
+        new = eval(f"lambda _cls, {fields}: _new(_cls, ({fields}))", {"_new": tuple.__new__})
+        new.__qualname__ = owner.__name__  # for the message of a TypeError
+        new.__defaults__ = tuple(owner._field_defaults.values())  # mypy ensures that these fields come last
+        owner.__new__ = staticmethod(new)
+        return new(cls, *values, **named)
 
     class _Signature:
         """Computes `__signature__` on demand."""
@@ -43,25 +44,18 @@ else:
         """The methods that are copied into every structure class, whose only base is `tuple`."""
 
         __slots__ = ()
-        __new__ = _new
+        __new__ = _first_new
         __signature__ = _Signature()
 
         @classmethod
         def _make(cls, values):
             return cls(*values)
 
-        @classmethod
-        def _fill(cls, values, named):
-            fields, defaults = cls._fields, cls._field_defaults
-            given = dict(zip(fields, values, strict=False))
-            whole = defaults | given | named
-            if len(values) > len(fields) or whole.keys() != set(fields) or given.keys() & named:
-                found = f"{len(values)} values and {list(named)}"
-                raise TypeError(f"{cls.__name__} takes {', '.join(fields)}; {found} are given")
-            return tuple.__new__(cls, map(whole.__getitem__, fields))
-
-        def _replace(self, **changed):
-            return type(self)(**dict(zip(self._fields, self, strict=True)) | changed)
+        def _replace(self, /, **changed):
+            result = tuple.__new__(type(self), map(changed.pop, self._fields, self))
+            if changed:
+                raise TypeError(f"{type(self).__name__} has no field {min(changed)}")
+            return result
 
         def _asdict(self):
             return dict(zip(self._fields, self, strict=True))
@@ -85,7 +79,6 @@ else:
             defaults = {field: body.pop(field) for field in fields if field in body}
             getters = {field: _tuplegetter(place, None) for place, field in enumerate(fields)}
             own = {"_fields": fields, "_field_defaults": defaults, "__match_args__": fields}
-            own["_last_defaults"] = tuple(defaults.values())  # mypy ensures that no other field follows them
             return type(name, (tuple,), {**_COMMON, **own, **getters, **body})
 
     class NamedTuple(metaclass=_Declaration):

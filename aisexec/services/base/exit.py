@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 from math import inf
-from typing import NamedTuple
+
+from aisexec_ipc.structure import NamedTuple
 
 
 class Stage(Enum):

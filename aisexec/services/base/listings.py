@@ -14,7 +14,9 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Hashable, Iterator
 from itertools import islice
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, TypeVar
+
+from aisexec_ipc.structure import NamedTuple
 
 T = TypeVar("T")
 

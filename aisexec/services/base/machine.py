@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Container, Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from aisexec.config.types.expiry import Expiry
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.journal.steps import EMPTY, Files
 from aisexec.services.base.programs import NoPrograms, Programs
+from aisexec_ipc.structure import NamedTuple
 
 if TYPE_CHECKING:
     from aisexec.config.types.cluster import Component

@@ -5,13 +5,14 @@ They follow the alignment of corosync's C structures, so most fields start at mu
 
 from __future__ import annotations
 
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Final
 
 from aisexec.limits import SYNC_SERVICES_MAX
 from aisexec.totem.limits import PROCESSOR_COUNT_MAX
 from aisexec.totem.types import RingId
 from aisexec.totem.wire import RING_ID
 from aisexec_ipc.layout import I32, U8, U16, U32, U64, Array, Chars, Layout, Nested
+from aisexec_ipc.structure import NamedTuple
 
 GROUP_SERVICES: Final = b"a"
 GROUP_SYNC: Final = b"sync"

@@ -9,7 +9,9 @@ breaks remaining ties by its own rules.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, TypeVar
+
+from aisexec_ipc.structure import NamedTuple
 
 
 class QuorateChange(NamedTuple):

@@ -9,7 +9,7 @@ Times are seconds on the daemon's monotonic clock (Context.now).
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 from aisexec_guard.check_protocol import LIFETIME as LIFETIME
 from aisexec_guard.check_protocol import RESIDENT as RESIDENT
@@ -36,6 +36,7 @@ from aisexec_guard.protocol import Stopped as Stopped
 from aisexec_guard.protocol import StopPlan as StopPlan
 from aisexec_guard.protocol import StopSettings as StopSettings
 from aisexec_guard.protocol import Watched as Watched
+from aisexec_ipc.structure import NamedTuple
 
 
 class Command(NamedTuple):

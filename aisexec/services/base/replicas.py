@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Set
-from typing import NamedTuple
+
+from aisexec_ipc.structure import NamedTuple
 
 
 class Replicas(NamedTuple):

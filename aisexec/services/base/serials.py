@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
+
+from aisexec_ipc.structure import NamedTuple
 
 SERIAL_MAX: Final = 1 << 62
 """Upper bound for a plausible serial number. Serial numbers are microseconds since 1970."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
-from typing import ClassVar, NamedTuple, Protocol
+from typing import ClassVar, Protocol
 
 from aisexec.config.types.cluster import Cluster
 from aisexec.config.types.options import ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
@@ -26,6 +26,7 @@ from aisexec.totem.limits import MESSAGE_SIZE_MAX
 from aisexec.totem.types import Configuration, RingId, Stall
 from aisexec_ipc._event_batch import Batches
 from aisexec_ipc.layout import Buffer
+from aisexec_ipc.structure import NamedTuple
 
 
 class Client(NamedTuple):

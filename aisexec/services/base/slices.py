@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Hashable, Iterator
-from typing import Any, Final, NamedTuple, Protocol, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
 from aisexec.services.base.timers import Alarm
+from aisexec_ipc.structure import NamedTuple
 
 Work = Iterator[int]
 """Does a short piece of work at each `next`, and yields its cost: roughly the microseconds of CPU time.

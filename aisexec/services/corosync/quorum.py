@@ -8,7 +8,7 @@ gains or loses quorum.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence, Set
-from typing import ClassVar, NamedTuple
+from typing import ClassVar
 
 from aisexec.services.base.calls import request_table
 from aisexec.services.base.service import Client, Context, Request, Service
@@ -33,6 +33,7 @@ from aisexec_ipc.layouts.quorum import (
     pack_v1_nodelist,
     pack_v1_quorum,
 )
+from aisexec_ipc.structure import NamedTuple
 
 LINE_WIDTH = 63
 """Width at which lists of node ids wrap in the log. It matches corosync, because scripts parse these lines.

@@ -5,10 +5,11 @@ from __future__ import annotations
 import errno
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.machine import Writes
 from aisexec_ipc.status.advice import Act, Advice, Step
+from aisexec_ipc.structure import NamedTuple
 
 CHECK_INTERVAL: Final = 1.0
 """The seconds between two checks of the writers, and so between two attempts at a write that has failed."""

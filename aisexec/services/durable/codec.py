@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator, Sequence
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Final
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, Status
@@ -12,6 +12,7 @@ from aisexec.services.durable.states import NO_ORIGIN, CompleteStates, Contents,
 from aisexec.services.durable.view_change import ReplicaStatus, View, ViewNumber, VoterSet
 from aisexec_ipc.layout import U32, U64, Buffer, Layout, Nested
 from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.structure import NamedTuple
 
 VERSION_MARKER: Final = 0
 """A node id that no node has. The format of a STATUS requires that it is listed as off."""

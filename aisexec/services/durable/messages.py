@@ -7,10 +7,11 @@ RESIGN and COPIED have only a view number.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.durable.states import NO_ORIGIN, CompleteStates, Contents, Origin
 from aisexec.services.durable.view_change import ReplicaStatus, ViewNumber, VoterSet
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE: Final = 15
 

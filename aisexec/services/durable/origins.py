@@ -7,11 +7,12 @@ therefore cannot rank it against a journal with another origin. See docs/interna
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.durable.messages import Status
 from aisexec.services.durable.states import NO_ORIGIN, NO_STATE, CompleteStates, Origin
 from aisexec.services.durable.view_change import NO_NODES, ReplicaStatus, ViewNumber
+from aisexec_ipc.structure import NamedTuple
 
 NANOSECONDS: Final = 1_000_000_000
 

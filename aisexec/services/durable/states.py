@@ -18,9 +18,9 @@ fails. The wait can also follow a power failure, if one node is ahead of all oth
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
 
 from aisexec.services.durable.view_change import ViewNumber
+from aisexec_ipc.structure import NamedTuple
 
 
 class StateVersion(NamedTuple):

@@ -15,9 +15,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from collections.abc import Set as AbstractSet
 from functools import lru_cache
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.durable.voters import VoterSet as VoterSet
+from aisexec_ipc.structure import NamedTuple
 
 Nodes = AbstractSet[int]
 NO_NODES: Final = frozenset[int]()

@@ -6,7 +6,6 @@ A node that lacks the `durable` keys still stores everything that the other node
 from __future__ import annotations
 
 from collections.abc import Set
-from typing import NamedTuple
 
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.services.base.service import Context
@@ -14,6 +13,7 @@ from aisexec.services.corosync.votequorum.config import TWO_NODE_KEY
 from aisexec.services.corosync.votequorum.counting import LOWERED_QUORUM_KEY, VOTES_PREFIX
 from aisexec.services.corosync.votequorum.device import MASTER_WINS_KEY
 from aisexec.services.corosync.votequorum.state import QDEVICE
+from aisexec_ipc.structure import NamedTuple
 from aisexec_ipc.votes import is_two_node
 
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.journal.joined import Content
 from aisexec.journal.journal import Journal
@@ -30,6 +30,7 @@ from aisexec.services.durable.states import NO_ORIGIN, NO_STATE, CompleteStates,
 from aisexec.services.durable.view_change import View
 from aisexec.totem.types import LOG_ERR, LOG_WARNING
 from aisexec_ipc.layout import Buffer
+from aisexec_ipc.structure import NamedTuple
 
 VIEW: Final = b"durable/view"
 """The newest view that the node has recorded, and whether the journal has its state."""

@@ -7,7 +7,9 @@ from dataclasses import dataclass, field
 from enum import IntFlag
 from functools import reduce
 from operator import and_, or_
-from typing import Final, NamedTuple
+from typing import Final
+
+from aisexec_ipc.structure import NamedTuple
 
 _ADDED: Final = {"added": True}
 """Marks a field that files of format 2 lack. The codec leaves it out while it has its default."""

@@ -7,11 +7,11 @@ from enum import IntEnum
 from functools import reduce
 from math import inf
 from operator import and_
-from typing import NamedTuple
 
 from aisexec.services.ledger.charter import Charters, Use
 from aisexec.services.ledger.facts import UNLISTED, Facts, TermId, Wait
 from aisexec.services.ledger.terms import removed
+from aisexec_ipc.structure import NamedTuple
 
 
 class Claim(IntEnum):

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple
 
 from aisexec.services.fencing.engine import FenceMonitor
 from aisexec.services.fencing.fencer import Fencing
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.decision import Decision
 from aisexec.services.ledger.facts import Facts
+from aisexec_ipc.structure import NamedTuple
 
 
 class FailedTests(NamedTuple):

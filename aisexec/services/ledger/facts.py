@@ -7,10 +7,11 @@ from dataclasses import dataclass, field
 from functools import reduce
 from math import inf
 from operator import or_
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.ledger.charter import Charter, Charters, Use
 from aisexec.services.ledger.stages import RingStage
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE: Final = 13
 

@@ -84,3 +84,21 @@ def test_defaults_fill_the_last_fields():
         three: int = 3
 
     assert [Three(7), Three(7, 8), Three(7, three=9)] == [(7, 2, 3), (7, 8, 3), (7, 2, 9)]
+
+
+def test_subclass_keeps_its_constructor_if_it_is_used_first():
+    class Base(structure.NamedTuple):
+        one: int
+
+    class Doubling(Base):
+        def __new__(cls, one):
+            return super().__new__(cls, 2 * one)
+
+    assert [Doubling(1), Doubling(2), Base(3)] == [(2,), (4,), (3,)]
+
+
+def test_misuse_names_the_structure_and_the_field():
+    with pytest.raises(TypeError, match=r"Ours\(\) missing .* 'one'"):
+        Ours()
+    with pytest.raises(TypeError, match="Ours has no field three"):
+        Ours(1)._replace(three=3)

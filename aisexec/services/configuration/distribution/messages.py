@@ -7,7 +7,7 @@ from typing import Final
 
 from aisexec.config.types.findings import Findings
 from aisexec.config.types.options import KeyFile
-from aisexec_ipc.structure import NamedTuple  # its classes take a third of the memory
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE: Final = 12
 SOCKET: Final = "files"

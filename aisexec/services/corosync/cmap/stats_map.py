@@ -9,12 +9,13 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 from aisexec.icmap import Change, MapError, TrackEvent, Value, ValueType, single, text, u8, u32, u64
 from aisexec.limits import STATS_CACHE, STATS_INTERVAL, STATS_TRACKS_MAX
 from aisexec.services.base.timers import Alarm
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE_IDS = {
     "cmap": 0, "cfg": 1, "cpg": 2, "quorum": 3, "votequorum": 5, "files": 12,

@@ -11,7 +11,6 @@ both halves of an even split. Node ids are compared as signed numbers, as in cor
 from __future__ import annotations
 
 import re
-from typing import NamedTuple
 
 from aisexec.config.types.quorum import DeviceOptions
 from aisexec.icmap import Icmap, ValueType, u8, u32
@@ -20,6 +19,7 @@ from aisexec.services.corosync.votequorum.counting import Counting
 from aisexec.services.corosync.votequorum.device import Device
 from aisexec.services.corosync.votequorum.state import VOTES_MAX, Ballot
 from aisexec.totem.types import LOG_CRIT
+from aisexec_ipc.structure import NamedTuple
 from aisexec_ipc.votes import TieBreaker
 
 FIXED_KEYS = (

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Set
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.service import Context
 from aisexec.services.corosync.votequorum.config import TWO_NODE_KEY
 from aisexec.services.corosync.votequorum.counting import FORCED_RING_KEY, LOWERED_QUORUM_KEY, VOTES_PREFIX
 from aisexec.services.corosync.votequorum.device import MASTER_WINS_KEY
 from aisexec.services.corosync.votequorum.state import QDEVICE
+from aisexec_ipc.structure import NamedTuple
 from aisexec_ipc.votes import TieBreaker
 
 DEVICE_TIMEOUT_KEY: Final = "quorum.device.timeout"

@@ -10,7 +10,7 @@ With amf.self_fence, the device is fed only while AMF has no objection (see `Con
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import ClassVar, Final, NamedTuple
+from typing import ClassVar, Final
 
 from aisexec.config.types.failover_time import RESET_FACTOR
 from aisexec.icmap import Change, TrackEvent, ValueType, is_key, u32, u64
@@ -20,6 +20,7 @@ from aisexec.services.base.service import Context, Service
 from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.watchdog.resource import PERIOD, Resource
 from aisexec.totem.types import LOG_CRIT, LOG_DEBUG, LOG_ERR, LOG_INFO, LOG_WARNING
+from aisexec_ipc.structure import NamedTuple
 
 DEVICE_KEY: Final = "resources.watchdog_device"
 TIMEOUT_KEY: Final = "resources.watchdog_timeout"

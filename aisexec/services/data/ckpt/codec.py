@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable, Iterator
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Final
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.base.precedence import QuorateChange
@@ -44,6 +44,7 @@ from aisexec_ipc.layout import I64, U32, U64, Buffer, Layout, Nested
 from aisexec_ipc.layouts.calls import BadMessageError, payload
 from aisexec_ipc.layouts.ckpt import CKPT_ATTRIBUTES, CkptAttributes
 from aisexec_ipc.layouts.sa import NAME_MAX
+from aisexec_ipc.structure import NamedTuple
 
 PROTOCOL_VERSION: Final = 2
 """The protocol version, which is in every digest. Outdated releases send a lower one or none."""

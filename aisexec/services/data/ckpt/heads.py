@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.precedence import NEVER, QuorateChange
 from aisexec.services.data.ckpt.messages import (
@@ -18,6 +18,7 @@ from aisexec.services.data.ckpt.messages import (
 )
 from aisexec.services.data.ckpt.state import Checkpoint
 from aisexec_ipc.layouts.ckpt import CkptAttributes
+from aisexec_ipc.structure import NamedTuple
 
 
 def flags_of(checkpoint: Checkpoint) -> int:

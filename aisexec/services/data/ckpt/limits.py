@@ -6,10 +6,11 @@ because all nodes hold the same checkpoints. The limits should therefore be the 
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.icmap import Icmap
 from aisexec_ipc.layouts.ckpt import UPLOAD_BYTES_MAX
+from aisexec_ipc.structure import NamedTuple
 
 CKPT_PART_BYTES: Final = 32 * 1024
 """Maximum size of one sync or state-transfer message. Sending one takes one or two token visits."""

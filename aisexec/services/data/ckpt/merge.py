@@ -31,7 +31,6 @@ name only if it had expired, and was not unlinked.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import NamedTuple
 
 from aisexec.services.base.precedence import NEVER, QuorateChange, with_newest
 from aisexec.services.data.ckpt.heads import Tombstone
@@ -47,6 +46,7 @@ from aisexec.services.data.ckpt.messages import (
 from aisexec.services.data.ckpt.seen import Coverage
 from aisexec.services.data.ckpt.state import includes, merged
 from aisexec_ipc.layouts.sa import TIME_END
+from aisexec_ipc.structure import NamedTuple
 
 Opens = dict[int, int]
 """The open count of a checkpoint on each node."""

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.precedence import NEVER, QuorateChange
 from aisexec.totem.types import RingId
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.ckpt import CkptAttributes
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE: Final = 19
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Container, Iterator, Mapping
-from typing import NamedTuple
 
 from aisexec.services.base.serials import next_serial
 from aisexec.services.base.service import Context
@@ -18,6 +17,7 @@ from aisexec.services.data.ckpt.codec import pack_operation
 from aisexec.services.data.ckpt.messages import NO_CHECKPOINT, CheckpointId, Version
 from aisexec.services.data.ckpt.user import Pending
 from aisexec_ipc.layouts.ckpt import CkptRequest
+from aisexec_ipc.structure import NamedTuple
 
 
 class Undecided(NamedTuple):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator
-from typing import ClassVar, Final, NamedTuple
+from typing import ClassVar, Final
 
 from aisexec.journal.joined import Content
 from aisexec.journal.recovery import Value
@@ -33,6 +33,7 @@ from aisexec.services.durable.persistence import UNDECIDED, BasePersistence
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.sa import TIME_END
+from aisexec_ipc.structure import NamedTuple
 
 NOTHING: Final = (0, -1)
 """A (revision, expiration) pair that matches no section. It marks a journal entry as invalid."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator, Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.journal.joined import Joined
 from aisexec.journal.limits import COPY_BYTES_MAX
@@ -31,6 +31,7 @@ from aisexec_ipc.layouts.ckpt import (
     CkptRequest,
     unpack_vectors,
 )
+from aisexec_ipc.structure import NamedTuple
 
 PREFIX: Final = b"ckpt/"
 

@@ -11,7 +11,7 @@ When a program or node fails, the pieces of its unfinished calls are freed.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final, NamedTuple, cast
+from typing import Final, cast
 
 from aisexec.services.data.ckpt.codec import AT
 from aisexec.services.data.ckpt.limits import CKPT_IDLE_CALL_SECONDS, CKPT_UPLOADS_BYTES_MAX
@@ -29,6 +29,7 @@ from aisexec_ipc.layouts.ckpt import (
     unpack_vectors,
 )
 from aisexec_ipc.layouts.headers import REQUEST_HEADER
+from aisexec_ipc.structure import NamedTuple
 
 ANNOUNCEMENT_BYTES: Final = CKPT_SECTION_CREATE_REQUEST.size + SECTION_ID_MAX
 """The longest beginning of a creation or an overwrite, up to its data."""

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
 from aisexec.services.data.ckpt._state import Pending as Pending
 from aisexec.services.data.ckpt.follower import Follower
 from aisexec.services.data.ckpt.messages import NO_CHECKPOINT
 from aisexec.services.data.ckpt.state import Checkpoint
+from aisexec_ipc.structure import NamedTuple
 
 
 class Handle:

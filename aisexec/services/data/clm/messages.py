@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Final
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader
 from aisexec_ipc.layout import U32, U64, Layout, Nested
 from aisexec_ipc.layouts.clm import CLM_NODE, ClmNode
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE: Final = 18
 NODE_INFO: Final = 0

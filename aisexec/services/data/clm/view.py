@@ -10,9 +10,9 @@ and its address is the numeric `ring0_addr`. The boot time of a corosync node is
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
-from typing import NamedTuple
 
 from aisexec_ipc.layouts.clm import ClmChange, ClmNode, ClmNotification
+from aisexec_ipc.structure import NamedTuple
 
 
 class NodeReport(NamedTuple):

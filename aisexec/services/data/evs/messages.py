@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Final
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader
 from aisexec_ipc.layout import U32, Layout, Nested
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE: Final = 17
 MCAST: Final = 0

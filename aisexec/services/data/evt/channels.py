@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import NamedTuple
 
 from aisexec.services.base.precedence import with_newest
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.data.evt.limits import EVT_CHANNEL_TOMBSTONES_MAX, EVT_CHANNELS_MAX
 from aisexec.services.data.evt.messages import ChannelKey, KnownChannel
+from aisexec_ipc.structure import NamedTuple
 
 
 class Channel:

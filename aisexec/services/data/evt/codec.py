@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Final
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.base.service import AnomalyError
@@ -27,6 +27,7 @@ from aisexec.services.data.evt.messages import (
 from aisexec_ipc.layout import I64, U8, U16, U32, U64, Layout, Nested, ShortBufferError
 from aisexec_ipc.layouts.evt import EVT_EVENT, EvtEvent, event_size, is_within_limits
 from aisexec_ipc.layouts.sa import NAME_MAX, SA_NAME, SaName, name_of
+from aisexec_ipc.structure import NamedTuple
 
 
 class Function(IntEnum):

@@ -6,9 +6,10 @@ constants.
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.icmap import Icmap
+from aisexec_ipc.structure import NamedTuple
 
 EVT_CHANNELS_MAX: Final = 65_536
 """Maximum number of channels in the cluster. The setting evt.channels limits what clients may create."""

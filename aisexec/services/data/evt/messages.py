@@ -6,9 +6,10 @@ A `token` is chosen by the sender, which uses it to find the waiting request whe
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec_ipc.layouts.evt import EvtEvent
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE: Final = 20
 """The service id in message headers. corosync drops these messages unread."""

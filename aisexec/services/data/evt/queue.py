@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from aisexec.services.data.evt.events import Event
 from aisexec_ipc.layouts.evt import EvtPriority
+from aisexec_ipc.structure import NamedTuple
 
 if TYPE_CHECKING:
     from aisexec.services.data.evt.connection import OpenChannel

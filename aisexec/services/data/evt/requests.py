@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import NamedTuple
 
 from aisexec.limits import LOG_INTERVAL
 from aisexec.services.base.calls import request_table, requested_name, with_client_state
@@ -50,6 +49,7 @@ from aisexec_ipc.layouts.evt import (
     unpack_filters,
 )
 from aisexec_ipc.ratelimit import RateLimit
+from aisexec_ipc.structure import NamedTuple
 
 Handler = Callable[[Connection, bytes], None]
 

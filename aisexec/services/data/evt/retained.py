@@ -9,10 +9,11 @@ from __future__ import annotations
 import heapq
 from collections import OrderedDict, defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.data.evt.events import SERIAL_MASK, Event
 from aisexec.services.data.evt.messages import ChannelKey
+from aisexec_ipc.structure import NamedTuple
 
 MASK: Final = 2**64 - 1
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import chain, repeat
-from typing import Any, NamedTuple
+from typing import Any
 
 from aisexec.services.data.kv.entries import Chunk
 from aisexec_ipc.kv import TO_THE_END, Entry, Event, is_in_range
+from aisexec_ipc.structure import NamedTuple
 
 
 class Deletions(NamedTuple):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
 from aisexec.services.base.part_sender import PartSender
 from aisexec.services.base.service import Context
@@ -19,6 +19,7 @@ from aisexec.services.data.kv.transfer import Receiver
 from aisexec.services.data.kv.work import CHANGE_WORK, work_of
 from aisexec.services.durable.view_change import ViewNumber
 from aisexec_ipc import kv
+from aisexec_ipc.structure import NamedTuple
 
 KEPT_BYTES_FREE: Final = 16 * 1024 * 1024
 """The calls that a receiver keeps before the copy begins to slow the clients down."""

@@ -8,11 +8,12 @@ they have the same rights and time out together. Each has its own revision, even
 from __future__ import annotations
 
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import CALL, CALL_ID, PUT_TAG, RANGE_TAG, TIMED_CALL, Reader, is_late
 from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.structure import NamedTuple
 
 JOINED_CALLS_MAX: Final = 128
 """The requests in one call. Further ones begin the next."""

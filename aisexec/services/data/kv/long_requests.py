@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
@@ -11,6 +11,7 @@ from aisexec.services.data.kv.watches import Caller
 from aisexec_ipc.kv import CALL_TIMEOUT, Error, RefusedError
 from aisexec_ipc.kv_codec import ENCODED_BYTES_MAX
 from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.structure import NamedTuple
 
 INCOMPLETE_MAX: Final = 40
 """The clients with a request whose last part has not arrived. These have about 64 MiB at most."""

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from aisexec.services.data.kv.bulk_events import BulkEvents, Deletions, within
 from aisexec.services.data.kv.entries import Chunk, Entries
 from aisexec.services.data.kv.history import History, size_of
 from aisexec_ipc.kv import Entry, Event
+from aisexec_ipc.structure import NamedTuple
 
 BUILT_EVENTS_MAX: Final = 100
 """An operation that deletes more keys than these leaves their events to `BulkEvents`."""

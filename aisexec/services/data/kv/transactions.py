@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import operator
 from itertools import chain, repeat
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from aisexec.services.data.kv.answers import ANSWER_BYTES_MAX, bytes_in
 from aisexec.services.data.kv.store import Store
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Branch, Entry, Error, Found, Operation, RefusedError, Target
+from aisexec_ipc.structure import NamedTuple
 
 _RELATIONS: Final = operator.eq, operator.gt, operator.lt, operator.ne
 _PROPERTIES: Final = {

@@ -11,7 +11,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Iterable, Iterator, Set
 from itertools import chain
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.machine import Pace
 from aisexec.services.data.kv import records
@@ -20,6 +20,7 @@ from aisexec.services.data.kv.records import LEASE
 from aisexec.services.data.kv.store import Lease, Stamp, Store
 from aisexec_ipc.kv import TO_THE_END
 from aisexec_ipc.kv_codec import Reader, pack_entry, pack_event
+from aisexec_ipc.structure import NamedTuple
 
 _RECORD: Final = struct.Struct("<cI")
 """The kind of a record, and its length."""

@@ -5,13 +5,14 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
 from aisexec.services.data.kv.answers import Answers
 from aisexec.services.data.kv.bulk_events import BulkEvents, within
 from aisexec.services.data.kv.deliveries import Delivery, Run, Watcher
 from aisexec.services.data.kv.range_index import RangeIndex
 from aisexec_ipc.kv import TO_THE_END, Answer, Event, Failure, Header, Watch
+from aisexec_ipc.structure import NamedTuple
 
 SELECTED_AT_ONCE: Final = 16
 """So few events of a range are selected at once, so that they keep no others in memory."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Iterable, Mapping
 from enum import IntEnum
-from typing import Annotated, Any, Final, NamedTuple
+from typing import Annotated, Any, Final
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.base.serials import Key
@@ -40,6 +40,7 @@ from aisexec_ipc.layout import I64, U8, U16, U32, U64, Layout, Nested, ShortBuff
 from aisexec_ipc.layouts.calls import BadMessageError, payload
 from aisexec_ipc.layouts.lck import LckMode, LckOpenFlag
 from aisexec_ipc.layouts.sa import NAME_MAX
+from aisexec_ipc.structure import NamedTuple
 
 
 class Function(IntEnum):

@@ -6,9 +6,10 @@ equal on all nodes, so they are constants.
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.icmap import Icmap
+from aisexec_ipc.structure import NamedTuple
 
 LCK_OPENS_MAX: Final = 1_048_576
 """Maximum number of open resource handles in the whole cluster."""

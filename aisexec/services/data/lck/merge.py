@@ -12,7 +12,7 @@ goes to the one with the lowest node id.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.exchange import Version
 from aisexec.services.base.precedence import with_newest
@@ -21,6 +21,7 @@ from aisexec.services.base.slices import Work
 from aisexec.services.data.lck.messages import Entry
 from aisexec.services.data.lck.table import Lock, Table
 from aisexec_ipc.layouts.lck import LckMode
+from aisexec_ipc.structure import NamedTuple
 
 _ITEM_COST: Final = 2
 """The cost of one lock or open handle in one pass of the merge."""

@@ -6,11 +6,12 @@ their timestamp and fencing token from it, so that all nodes compute the same va
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.serials import Key
 from aisexec.services.data.lck.table import Lock, Owner
 from aisexec.services.ledger.decision import Claim
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE: Final = 21
 """The service id. corosync nodes drop its messages unread."""

@@ -14,11 +14,11 @@ is correct only if no other lock has been granted since, so three conditions mus
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple
 
 from aisexec.services.base.service import Context
 from aisexec.services.data.lck.limits import LCK_NUMBERS
 from aisexec.services.data.lck.table import Lock, Table
+from aisexec_ipc.structure import NamedTuple
 
 
 class Unlocked(NamedTuple):

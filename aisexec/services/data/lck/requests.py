@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import filterfalse, repeat
-from typing import Final, NamedTuple, cast
+from typing import Final, cast
 
 from aisexec.config.types.lease_length import STOPPING
 from aisexec.services.base.calls import request_table, with_client_state
@@ -64,6 +64,7 @@ from aisexec_ipc.layouts.lck import (
     LckWaitedForNotice,
 )
 from aisexec_ipc.layouts.sa import NAME_MAX
+from aisexec_ipc.structure import NamedTuple
 
 SECOND = 10**9
 

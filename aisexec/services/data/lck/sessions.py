@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import NamedTuple
 
 from aisexec.services.base.listings import Listings
 from aisexec.services.base.service import Client
 from aisexec.services.base.tickets import BlockedCall
 from aisexec.services.data.lck.messages import LockRequest
+from aisexec_ipc.structure import NamedTuple
 
 
 class Opened(NamedTuple):

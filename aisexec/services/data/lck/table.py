@@ -14,13 +14,14 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from enum import Enum
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from aisexec.services.base.serials import Key
 from aisexec.services.base.slices import Work
 from aisexec.services.data.lck.limits import LCK_CYCLE_STEPS_MAX, LCK_LOCKS_MAX, LCK_NUMBERS
 from aisexec.services.data.lck.numbers import TokenClock
 from aisexec_ipc.layouts.lck import LckFlag, LckMode
+from aisexec_ipc.structure import NamedTuple
 
 _CLOSE_COST: Final = 2
 """The cost of removing one lock or handle of an expired node."""

@@ -11,7 +11,7 @@ import struct
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby, islice
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.serials import Key
 from aisexec.services.data.msg import codec
@@ -20,6 +20,7 @@ from aisexec.services.data.msg.limits import MSG_HEADS_MAX, MSG_PART_BYTES, MSG_
 from aisexec.services.data.msg.messages import BLOCK_ID_SIZE, BlockList, SharedEntry
 from aisexec.services.data.msg.queue import Area
 from aisexec.services.data.msg.table import Table
+from aisexec_ipc.structure import NamedTuple
 
 _pack_id = struct.Struct("<QIHH").pack
 """Packs a block's id: its digest, its queue's node id, its priority and its number of messages."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Final
 
 from aisexec.services.base.exchange import Exchange, Origin, State
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
@@ -23,6 +23,7 @@ from aisexec_ipc.layout import I64, U8, U16, U32, U64, Array, Buffer, Layout, Ne
 from aisexec_ipc.layouts.calls import BadMessageError, payload
 from aisexec_ipc.layouts.msg import MSG_ATTRIBUTES, MSG_THRESHOLDS, PRIORITIES, MsgAttributes, MsgThresholds
 from aisexec_ipc.layouts.sa import NAME_MAX
+from aisexec_ipc.structure import NamedTuple
 
 PROTOCOL_VERSION: Final = 3
 """The version of the merge rules."""

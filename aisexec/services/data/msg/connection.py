@@ -6,11 +6,11 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from math import inf
-from typing import NamedTuple
 
 from aisexec.services.base.service import Client
 from aisexec.services.data.msg.table import Change
 from aisexec_ipc.layouts.msg import MsgChange
+from aisexec_ipc.structure import NamedTuple
 
 
 class Opened(NamedTuple):

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import NamedTuple
 
 from aisexec.services.base.client_waits import ClientWaits
 from aisexec.services.base.service import Client, Context
 from aisexec.services.data.msg.limits import MSG_CALLS_MAX, MSG_UNSENT_BYTES_MAX
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.structure import NamedTuple
 
 Handler = Callable[[Client, bytes], None]
 

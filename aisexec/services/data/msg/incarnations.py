@@ -8,9 +8,9 @@ earlier incarnation, so each incarnation has its own range of serial numbers.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple
 
 from aisexec.services.data.msg.limits import MSG_INCARNATIONS_MAX
+from aisexec_ipc.structure import NamedTuple
 
 
 class SerialRange(NamedTuple):

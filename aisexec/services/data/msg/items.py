@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Final
 
 from aisexec_ipc.layout import I64, U32, U64, Layout, Nested
 from aisexec_ipc.layouts.msg import MSG_MESSAGE, MSG_RECEIVED_RESPONSE, MsgMessage
+from aisexec_ipc.structure import NamedTuple
 
 
 class MsgStored(NamedTuple):

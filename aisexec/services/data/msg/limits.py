@@ -6,10 +6,11 @@ limit that affects replicated state is either a constant or is carried in the op
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.icmap import Icmap
 from aisexec_ipc.layouts.msg import DATA_MAX
+from aisexec_ipc.structure import NamedTuple
 
 MSG_QUEUES_MAX: Final = 65_536
 """Maximum number of queues in the cluster, including unlinked ones that are still open."""

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.serials import Key
 from aisexec.services.data.msg.incarnations import SerialRange
 from aisexec.services.data.msg.items import MsgStored
 from aisexec.services.data.msg.queue import Opener
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgThresholds
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE: Final = 22
 """The service id in message headers. corosync drops these messages unread."""

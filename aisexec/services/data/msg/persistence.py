@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import ClassVar, Final, NamedTuple
+from typing import ClassVar, Final
 
 from aisexec.journal.recovery import Value
 from aisexec.services.base.serials import Key
@@ -37,6 +37,7 @@ from aisexec.services.durable.owner import Loading
 from aisexec.services.durable.persistence import UNDECIDED, BasePersistence
 from aisexec.services.durable.writer import Writer
 from aisexec_ipc.layout import Buffer
+from aisexec_ipc.structure import NamedTuple
 
 QUEUE_COST: Final = 8
 """Comparing an empty queue takes about as long as writing this many records."""

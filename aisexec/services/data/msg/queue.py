@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.serials import Key
 from aisexec.services.data.msg._message_list import MessageList
 from aisexec.services.data.msg.ident_map import IdentMap
 from aisexec.services.data.msg.items import HEAD_SIZE, size_of
 from aisexec_ipc.layouts.msg import DEFAULT_RETENTION, MsgAttributes, MsgCreationFlag, MsgThresholds, MsgUsage
+from aisexec_ipc.structure import NamedTuple
 
 WORK_QUEUE: Final = 1 << 16
 """The creation flag of a work queue. Clients cannot pass it to an open."""

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.tickets import BlockedCall
 from aisexec.services.data.msg.connection import Connection
 from aisexec.services.data.msg.items import content_of
 from aisexec.services.data.msg.queue import Queue
 from aisexec_ipc.layouts.msg import MsgRequest
+from aisexec_ipc.structure import NamedTuple
 
 REMOVAL_BATCH: Final = 1024
 """Removals are multicast without delay once a reader has more than this many pending in one priority."""

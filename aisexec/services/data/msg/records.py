@@ -8,7 +8,7 @@ from __future__ import annotations
 import struct
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.journal.records import NUMBER
 from aisexec.journal.recovery import Value
@@ -19,6 +19,7 @@ from aisexec.services.data.msg.limits import MSG_HEADS_MAX
 from aisexec.services.data.msg.queue import Queue
 from aisexec.services.data.msg.snapshot import stored_entry
 from aisexec.services.durable.owner import Slices
+from aisexec_ipc.structure import NamedTuple
 
 PREFIX: Final = b"msg/"
 """Begins the keys of queues and messages. Release 1.13.0 deletes the other keys of this service."""

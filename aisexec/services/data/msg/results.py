@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Mapping
-from typing import NamedTuple
 
 from aisexec.services.base.client_waits import ClientWaits
 from aisexec.services.base.serials import Key
@@ -27,6 +26,7 @@ from aisexec_ipc.layouts.msg import (
     MsgReceivedNotice,
     MsgRequest,
 )
+from aisexec_ipc.structure import NamedTuple
 
 _ASYNC = frozenset({MsgRequest.QUEUE_OPEN_ASYNC, MsgRequest.SEND_ASYNC, MsgRequest.REPLY_ASYNC})
 _OPENING = frozenset({MsgRequest.QUEUE_OPEN, MsgRequest.QUEUE_OPEN_ASYNC})

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from typing import NamedTuple
 
 from aisexec.services.base.serials import Key
 from aisexec.services.base.slices import Garbage
@@ -22,6 +21,7 @@ from aisexec.services.data.msg.queue import DELAYED, WORK_QUEUE, Opener, Queue
 from aisexec.services.data.msg.refusals import Refusals
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgChange, MsgOpenFlag, MsgPolicy, MsgThresholds
+from aisexec_ipc.structure import NamedTuple
 
 NO_LIMIT = 2**32
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import NamedTuple
 
 from aisexec.services.base.service import Context
 from aisexec.services.data.msg.connection import Connection, Missed
@@ -28,6 +27,7 @@ from aisexec_ipc.layouts.msg import (
 )
 from aisexec_ipc.layouts.quorum import Track
 from aisexec_ipc.layouts.sa import pack_name
+from aisexec_ipc.structure import NamedTuple
 
 Items = Sequence[tuple[bytes, MsgChange]]
 """The items of a notification: each queue's name and how it changed."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple
 
 from aisexec.services.base.part_sender import PartSender
 from aisexec.services.base.serials import Key
@@ -14,6 +13,7 @@ from aisexec.services.data.msg.items import content_of
 from aisexec.services.data.msg.limits import MSG_PART_BYTES
 from aisexec.services.data.msg.messages import Content, Contents, Supplied
 from aisexec.services.data.msg.table import Table
+from aisexec_ipc.structure import NamedTuple
 
 
 class Missing(NamedTuple):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from aisexec.config.types.cluster import EventKind
-from aisexec_ipc.structure import NamedTuple  # its classes take a third of the memory
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE: Final = 24
 

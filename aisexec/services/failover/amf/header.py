@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Annotated, NamedTuple
+from typing import Annotated
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader
 from aisexec.services.failover.amf.limits import TEXT_MAX
 from aisexec_ipc.layout import I64, U32, U64, Layout, Nested
+from aisexec_ipc.structure import NamedTuple
 
 
 class Function(IntEnum):

@@ -20,7 +20,7 @@ from aisexec.services.failover.amf.names import EntityRef
 from aisexec.services.failover.amf.positions import ServerState
 from aisexec_ipc.layout import I64, U8, U32, U64
 from aisexec_ipc.layouts.amf import Operation, Presence
-from aisexec_ipc.structure import NamedTuple  # its classes take a third of the memory
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE: Final = 23
 """The service id of AMF. corosync nodes drop messages with this id."""

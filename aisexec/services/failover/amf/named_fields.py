@@ -13,9 +13,10 @@ from collections.abc import Callable, Mapping
 from enum import Enum
 from functools import cache, partial
 from operator import attrgetter
-from typing import Annotated, Any, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, TypeVar, get_args, get_origin, get_type_hints
 
 from aisexec.services.failover.amf.names import cut_text
+from aisexec_ipc.structure import NamedTuple
 
 Record = TypeVar("Record", bound=tuple[Any, ...])
 

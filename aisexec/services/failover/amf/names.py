@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from enum import Enum
-from typing import NamedTuple
 
 from aisexec.config.types.cluster import Cluster
 from aisexec_ipc.layouts.amf import Entity
 from aisexec_ipc.layouts.calls import BadMessageError
 from aisexec_ipc.layouts.sa import SaName, name_of
+from aisexec_ipc.structure import NamedTuple
 
 
 class EntityRef(NamedTuple):

@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
 from aisexec.services.failover.amf.messages import AmfMessage
+from aisexec_ipc.structure import NamedTuple
 
 Current = Callable[[], AmfMessage | None]
 """Builds a report with the numbers of the present amf.conf and ring, or returns None if none is needed."""

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from itertools import starmap
 from math import ceil
-from typing import Annotated, Any, Final, NamedTuple
+from typing import Annotated, Any, Final
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.base.serials import SERIAL_MAX, Key
@@ -28,6 +28,7 @@ from aisexec_ipc.layouts.msg_work import (
     is_backoff,
 )
 from aisexec_ipc.layouts.sa import NAME_MAX
+from aisexec_ipc.structure import NamedTuple
 
 
 class Function(IntEnum):

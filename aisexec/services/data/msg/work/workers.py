@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 from math import inf
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.deadlines import Deadlines
 from aisexec.services.base.serials import Key
@@ -41,6 +41,7 @@ from aisexec_ipc.layouts.msg_work import (
     WorkOutcome,
     pack_tags,
 )
+from aisexec_ipc.structure import NamedTuple
 
 LONGEST_WAIT: Final = 3600.0
 """The longest timer interval in seconds. A longer timeout uses several timers in a row."""

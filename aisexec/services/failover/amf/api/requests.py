@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import NamedTuple
 
 from aisexec.config.types.cluster import Check, Kind, Recovery
 from aisexec.services.base.programs import Ended, describe_exit
@@ -38,6 +37,7 @@ from aisexec_ipc.layouts.amf import (
 )
 from aisexec_ipc.layouts.calls import pack_response
 from aisexec_ipc.layouts.sa import SaName
+from aisexec_ipc.structure import NamedTuple
 
 PID_MAX = 2**31 - 1
 """The largest value of pid_t."""

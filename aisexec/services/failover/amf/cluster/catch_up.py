@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from math import inf
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Unit
 from aisexec.services.base.service import Context
@@ -22,6 +22,7 @@ from aisexec.services.failover.amf.messages import QueryPositions, Send
 from aisexec.services.failover.amf.positions import database_of
 from aisexec.services.failover.amf.table.positions import follows, reported
 from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec_ipc.structure import NamedTuple
 
 POLL_INTERVAL: Final = 0.05
 """Seconds between two calls of `CatchUp.advance`."""

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import NamedTuple
 
 from aisexec.config.types.cluster import Group
 from aisexec.config.types.disk_users import Disk, disk_users
@@ -24,6 +23,7 @@ from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.messages import DiskClaim, DiskClaims
+from aisexec_ipc.structure import NamedTuple
 
 
 class Claimant(NamedTuple):

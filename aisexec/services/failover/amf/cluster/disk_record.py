@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.disk_users import Disk
 from aisexec.config.types.mount_units import MountKind
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.messages import MountSource, NodeDisk
 from aisexec.totem.types import LOG_WARNING
+from aisexec_ipc.structure import NamedTuple
 
 DISKS_FILE: Final = "amf_disks"
 

@@ -15,7 +15,7 @@ state directory knows only the former hosts that are members.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Set
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Component, Group, Unit
 from aisexec.config.types.disk_users import Disk, disk_users
@@ -37,6 +37,7 @@ from aisexec.services.ledger.facts import NO_TERM
 from aisexec.services.ledger.terms import device_overlap
 from aisexec.totem.types import LOG_WARNING
 from aisexec_ipc.status.advice import NO_ADVICE, Advice, abbreviate, configure
+from aisexec_ipc.structure import NamedTuple
 
 MOUNT_ONCE: Final = configure("mount the disk in only one service of amf.conf, or join them by 'with'")
 """The advice for a disk that two services name."""

@@ -15,13 +15,13 @@ says that its replica lacks writes.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.messages import PositionReport
 from aisexec.services.failover.amf.positions import Database, Order, ServerState
 from aisexec.services.failover.amf.table.positions import follows, reported
 from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.structure import NamedTuple
 
 Report = PositionReport | None
 Reports = Mapping[int, Report]

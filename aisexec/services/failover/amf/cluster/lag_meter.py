@@ -6,9 +6,10 @@ query. A slow query therefore adds nothing to the lag.
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.failover.amf.positions import Database, ServerState
+from aisexec_ipc.structure import NamedTuple
 
 SAMPLES_MAX: Final = 256
 """The most positions of the primary that are kept. Beyond that, every second one is dropped."""

@@ -27,7 +27,7 @@ from __future__ import annotations
 import zlib
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence, Set
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec import icmap
 from aisexec.config.types.cluster import NOTHING
@@ -43,6 +43,7 @@ from aisexec.services.failover.amf.messages import LOW_32_BITS, SERVICE, ReloadP
 from aisexec.services.failover.amf.table import events
 from aisexec.services.failover.amf.table.snapshot import snapshot
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
+from aisexec_ipc.structure import NamedTuple
 
 MISMATCH_GRACE_TIME: Final = 1.0
 """Seconds that nodes get to load the same amf.conf before a new ring is formed to compare their files."""

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import KeysView
-from typing import NamedTuple
 
 from aisexec.config.types.cluster import Cluster, Component
 from aisexec.config.types.resources import ResourceKey, ResourceKind
 from aisexec.services.failover.amf.messages import Leftover
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner.leftovers import Use
+from aisexec_ipc.structure import NamedTuple
 
 
 class _Step(NamedTuple):

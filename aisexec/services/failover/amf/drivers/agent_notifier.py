@@ -6,13 +6,13 @@ A notification is identified by its sender and request number, because a reload 
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import NamedTuple
 
 from aisexec.services.failover.amf.drivers.dispatcher import Dispatcher, TimerFired
 from aisexec.services.failover.amf.limits import NOTIFICATIONS_REMEMBERED_MAX
 from aisexec.services.failover.amf.messages import AgentNotified, NotifyAgents
 from aisexec.services.failover.amf.reports import Current, Reports
 from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.structure import NamedTuple
 
 
 class _Request(NamedTuple):

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from aisexec.config.types.cluster import Component, Instance, Part, Unit
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import CsiFlag, HaState, Transition
+from aisexec_ipc.structure import NamedTuple
 
 NO_INSTANCE = -1
 """The instance number given to a CSI after a reload has removed its service instance."""

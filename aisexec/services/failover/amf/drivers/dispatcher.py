@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
-from typing import Any, NamedTuple
+from typing import Any
 
 from aisexec.services.base.deadlines import Deadlines
 from aisexec.services.base.programs import Addressed, Busy, Mounted, Started, Watched
 from aisexec.services.base.service import Context
+from aisexec_ipc.structure import NamedTuple
 
 Task = Generator[None, Any, Any]
 """A coroutine that yields to wait, and is resumed with the result of its latest request."""

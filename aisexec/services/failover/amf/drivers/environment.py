@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import NamedTuple
 
 from aisexec.config.types.cluster import Component, Recovery, Unit, is_service_block
 from aisexec.services.base.programs import Command, Programs, StopPlan
@@ -16,6 +15,7 @@ from aisexec.services.failover.amf.drivers.slots import Slots
 from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import AmfNotice
+from aisexec_ipc.structure import NamedTuple
 
 
 class Mode(Enum):

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.agent_metadata import STOP_TIMEOUT as STOP_TIMEOUT
 from aisexec.config.types.agent_metadata import action_seconds, advised_stop_timeout
@@ -18,6 +18,7 @@ from aisexec.services.base.programs import Command, Ran, describe_failure
 from aisexec.services.failover.amf.drivers.secrets import secrets_of
 from aisexec.services.failover.amf.names import resource_name
 from aisexec_guard.protocol import AGENT_SECRETS
+from aisexec_ipc.structure import NamedTuple
 
 RUNNING: Final = (0, 190)
 """The exit statuses of a monitor for a running resource. 190 means that it is degraded."""

@@ -7,7 +7,7 @@ Filesystem agent, for example, refuses to mount a local file system in a clone.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import META, NODE_LIST, Component, Group, Unit
 from aisexec.services.failover.amf.messages import AGENT_OPERATIONS
@@ -15,6 +15,7 @@ from aisexec.services.failover.amf.names import resource_name
 from aisexec.services.failover.amf.table.promotions import is_demoted
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import HaState
+from aisexec_ipc.structure import NamedTuple
 
 LEGACY_ROLES: Final = {"promoted": "master", "unpromoted": "slave"}
 """Maps role names to Pacemaker's legacy names. Many agents understand only the legacy names."""

@@ -12,11 +12,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from aisexec.services.base.programs import NODE_CHECK_PREFIX, Command, ProgramEvent, Programs, Ran, Stopped
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.limits import AGENT_ACTIONS_MAX
+from aisexec_ipc.structure import NamedTuple
 
 _FOR_RUNNING_RESOURCES: Final = ("monitor", "notify")
 """The actions that are dropped from a resource's queue when the resource has stopped."""

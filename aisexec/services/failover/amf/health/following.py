@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.positions import MARIADB, database_of
@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.failover.amf.table.stored_positions import followed_key
 from aisexec_ipc.layouts.amf import Presence
 from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Step, act, aisctl, configure
+from aisexec_ipc.structure import NamedTuple
 
 HOOK: Final = 'on_active = mariadb -e "set global innodb_flush_log_at_trx_commit = 3"'
 """The line of the manual's recipe that makes a MariaDB primary write each commit to its disk."""

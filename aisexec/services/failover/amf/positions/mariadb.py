@@ -13,7 +13,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import OCF_ROOT
 from aisexec.services.base.programs import Command
@@ -26,6 +26,7 @@ from aisexec.services.failover.amf.positions.types import (
     detail,
     order_of,
 )
+from aisexec_ipc.structure import NamedTuple
 
 QUERY: Final = (
     "select 'settings', @@read_only, @@rpl_semi_sync_master_enabled, @@innodb_flush_log_at_trx_commit;"

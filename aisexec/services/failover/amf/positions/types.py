@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from enum import Enum, auto
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.programs import Command
 from aisexec_ipc.layout import U64
+from aisexec_ipc.structure import NamedTuple
 
 POSITION_MAX: Final = 1000
 """The most characters in a position. A longer one counts as unknown."""

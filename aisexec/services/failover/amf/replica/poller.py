@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from math import inf
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Component
 from aisexec.services.base.deadlines import Deadlines
@@ -21,6 +21,7 @@ from aisexec.services.failover.amf.drivers.secrets import secrets_of
 from aisexec.services.failover.amf.positions import Database, ServerState, database_of
 from aisexec.services.failover.amf.positions.types import detail
 from aisexec_guard.protocol import NOT_SHOWN
+from aisexec_ipc.structure import NamedTuple
 
 QUERY_PREFIX: Final = f"{NODE_CHECK_PREFIX}position of "
 """The guard runs a query under this prefix and the replica's name, and so holds nothing for it."""

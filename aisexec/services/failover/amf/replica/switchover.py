@@ -19,9 +19,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import IntEnum
-from typing import Any, NamedTuple
+from typing import Any
 
 from aisexec.services.failover.amf.table.replica_record import ReplicaRecord
+from aisexec_ipc.structure import NamedTuple
 
 
 class Attempt(IntEnum):

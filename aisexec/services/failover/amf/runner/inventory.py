@@ -21,7 +21,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, TypeVar
 
 from aisexec.config.types.cluster import Component, Kind
 from aisexec.config.types.resources import (
@@ -36,6 +36,7 @@ from aisexec.services.failover.amf.names import service_of, short_name
 from aisexec.services.failover.amf.runner.prober import can_be_probed
 from aisexec.services.failover.amf.table.renaming import without_node
 from aisexec.totem.types import LOG_ERR
+from aisexec_ipc.structure import NamedTuple
 
 _MOUNT_NAME: Final = re.compile(r"mount(-\d+)?")
 

@@ -20,12 +20,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Component
 from aisexec.config.types.resources import UNKNOWN_KEY, ResourceKey, ResourceKind, resource_key, short_hash
 from aisexec.services.failover.amf.messages import Leftover, Wait, WaitReason
 from aisexec.services.failover.amf.names import service_label, service_of
+from aisexec_ipc.structure import NamedTuple
 
 _SHAREABLE: Final = (ResourceKind.PROGRAM, ResourceKind.MOUNT)
 """The kinds of resource that several services can use side by side."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Component, Kind, Unit
 from aisexec.config.types.step_changes import Steps, restarts_for_node_names, with_running_names
@@ -58,6 +58,7 @@ from aisexec.services.failover.amf.table.renaming import (
 )
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.history.engine import History
+from aisexec_ipc.structure import NamedTuple
 
 START_CHECKS: Final = f"{NODE_CHECK_PREFIX}start checks"
 """The component under which the guard runs the start checks. No node check can have this name."""

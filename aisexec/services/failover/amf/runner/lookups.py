@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
 
 from aisexec.config.types.cluster import Component, Kind
 from aisexec.config.types.disks import HARMLESS_TYPES, mount_unit_of, source_of
@@ -22,6 +21,7 @@ from aisexec.services.base.machine import Machine, MountEntry
 from aisexec.services.failover.amf.runner.inventory import Inventory, Record
 from aisexec_guard.core.unit_names import mount_unit
 from aisexec_ipc.status.health import abbreviate
+from aisexec_ipc.structure import NamedTuple
 
 
 class Found(NamedTuple):

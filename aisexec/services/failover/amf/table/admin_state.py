@@ -10,13 +10,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping, Set
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from aisexec.services.failover.amf.names import EntityRef, entities_by_name, names_of_entities
 from aisexec.services.failover.amf.table import updates
 from aisexec.services.failover.amf.table.stamps import Setting, Stamps
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Admin, Entity
+from aisexec_ipc.structure import NamedTuple
 
 ADMIN_STATE_FILE: Final = "amf_orders"
 

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from aisexec.services.failover.amf.limits import ATTRIBUTES_MAX
+from aisexec_ipc.structure import NamedTuple
 
 ATTRIBUTES_FILE: Final = "amf_attributes"
 

@@ -23,7 +23,7 @@ import posixpath
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from itertools import chain, count
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Component, Group
 from aisexec.config.types.disks import source_of
@@ -31,6 +31,7 @@ from aisexec.config.types.resources import resource_key, short_hash
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
 from aisexec.services.failover.amf.table.replica_record import RECORD_PREFIX, record_key
+from aisexec_ipc.structure import NamedTuple
 
 DESCRIPTION_PREFIX: Final = "aisexec-data-"
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from enum import Enum, auto
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.names import resource_name
@@ -29,6 +29,7 @@ from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDB
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.failover.amf.table.stored_positions import followed_key, stale_position
+from aisexec_ipc.structure import NamedTuple
 
 NEUTRAL_SCORE: Final = "1"
 """The score that the table gives a replica in place of the agent's, which is 100."""

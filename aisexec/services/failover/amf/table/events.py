@@ -6,7 +6,7 @@ and a state file (admin_state.py). Members of two releases must derive the same 
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.failover.amf.messages import (
     LOW_32_BITS,
@@ -49,6 +49,7 @@ from aisexec.services.failover.amf.table.stamps import Stamps
 from aisexec.services.failover.amf.table.state import Table, has_one_primary
 from aisexec.services.failover.amf.table.unfinished_moves import on_move_overdue
 from aisexec.services.ledger.decision import Claim
+from aisexec_ipc.structure import NamedTuple
 
 RESTARTED: Final = "node restarted"
 """The default reason why nothing runs on a node."""

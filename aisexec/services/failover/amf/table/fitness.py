@@ -16,7 +16,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import takewhile
-from typing import NamedTuple
 
 from aisexec.config.types.cluster import Group, Redundancy, Unit
 from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
@@ -25,6 +24,7 @@ from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, History
 from aisexec.services.failover.amf.table.role_checks import leader_problem, takeover_change
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
+from aisexec_ipc.structure import NamedTuple
 
 
 class Choice(NamedTuple):

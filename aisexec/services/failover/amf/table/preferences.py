@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from enum import Enum
 from itertools import product
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
@@ -36,6 +36,7 @@ from aisexec.services.failover.amf.table.role_checks import doubt_about_move, le
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.failover.amf.table.switchovers import by_switchover
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState
+from aisexec_ipc.structure import NamedTuple
 
 NANOSECONDS: Final = 1_000_000_000
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import json
 from functools import lru_cache
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.attributes import AttributeKey
@@ -20,6 +20,7 @@ from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STOP_ANNOU
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Presence
+from aisexec_ipc.structure import NamedTuple
 
 VIEW_PREFIX: Final = "aisexec-told-"
 

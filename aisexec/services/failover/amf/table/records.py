@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.failover.amf.messages import TroubleCause
 from aisexec_ipc.layouts.amf import Entity, HaState, Presence
+from aisexec_ipc.structure import NamedTuple
 
 ACTIVE, STANDBY, QUIESCED, NONE = HaState.ACTIVE, HaState.STANDBY, HaState.QUIESCED, HaState.NONE
 

@@ -15,9 +15,10 @@ import json
 from collections.abc import Set
 from enum import Enum, auto
 from functools import lru_cache
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
+from aisexec_ipc.structure import NamedTuple
 
 RECORD_PREFIX: Final = "aisexec-replicas-"
 

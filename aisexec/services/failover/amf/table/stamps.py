@@ -11,9 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec_ipc.layouts.amf import Entity
+from aisexec_ipc.structure import NamedTuple
 
 STAMPS_MAX: Final = 256
 """The maximum number of stamps in `Stamps.recent`.

@@ -13,12 +13,13 @@ lost primary block nothing. The upper bound applies only while the last primary 
 from __future__ import annotations
 
 import json
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.replica_record import RECORD_PREFIX
 from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.structure import NamedTuple
 
 STALE_PREFIX: Final = "aisexec-stale-"
 FOLLOWED_PREFIX: Final = "aisexec-followed-"

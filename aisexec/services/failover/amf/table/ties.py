@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import NamedTuple
 
 from aisexec.config.types.cluster import Cluster, Unit
+from aisexec_ipc.structure import NamedTuple
 
 
 class Ties(NamedTuple):
