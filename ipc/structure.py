@@ -20,13 +20,20 @@ else:
 
     def _first_new(cls, /, *values, **named):
         """Compile the constructor at its first use, because a process uses few of its structures."""
-        owner = next(each for each in cls.__mro__ if "_fields" in vars(each))
-        fields = "".join(f"{field}, " for field in owner._fields)
-        new = eval(f"lambda _cls, {fields}: _new(_cls, ({fields}))", {"_new": tuple.__new__})
-        new.__qualname__ = owner.__name__  # for the message of a TypeError
-        new.__defaults__ = tuple(owner._field_defaults.values())  # mypy ensures that these fields come last
-        owner.__new__ = staticmethod(new)
-        return new(cls, *values, **named)
+        if cls._constructor is None:
+            owner = next(each for each in cls.__mro__ if "_constructor" in vars(each))
+            owner._constructor = _compile_constructor(owner)
+            if owner.__new__ is _first_new:  # A wrapper that has been put around it must stay.
+                owner.__new__ = staticmethod(owner._constructor)
+        return cls._constructor(cls, *values, **named)
+
+    def _compile_constructor(cls):
+        fields = "".join(f"{field}, " for field in cls._fields)
+        names = {"__name__": cls.__module__, "_new": tuple.__new__}
+        new = eval(f"lambda _cls, {fields}: _new(_cls, ({fields}))", names)
+        new.__qualname__ = cls.__name__  # for the message of a TypeError
+        new.__defaults__ = tuple(cls._field_defaults.values())  # mypy ensures that these fields come last
+        return new
 
     class _Signature:
         """Computes `__signature__` on demand."""
@@ -45,6 +52,7 @@ else:
 
         __slots__ = ()
         __new__ = _first_new
+        _constructor = None
         __signature__ = _Signature()
 
         @classmethod

@@ -102,3 +102,12 @@ def test_misuse_names_the_structure_and_the_field():
         Ours()
     with pytest.raises(TypeError, match="Ours has no field three"):
         Ours(1)._replace(three=3)
+
+
+def test_wrapper_of_the_constructor_outlasts_the_first_use():
+    class Wrapped(structure.NamedTuple):
+        one: int
+
+    plain = Wrapped.__new__
+    Wrapped.__new__ = staticmethod(lambda cls, one: plain(cls, 2 * one))
+    assert [Wrapped(1), Wrapped(2)] == [(2,), (4,)]
