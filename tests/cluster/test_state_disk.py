@@ -1,9 +1,11 @@
 """Tests a real node whose state directory is on a disk that hangs or fills up."""
 
 import os
+import re
 import signal
 import subprocess
 from contextlib import suppress
+from unittest.mock import ANY
 
 import pytest
 
@@ -65,7 +67,9 @@ def test_hanging_disk_is_named_and_holds_up_no_membership_change(cluster, device
         wait_for_summary(cluster, "node1: disk hanging")
         assert str(node.state_dir) in status(cluster[3])["problems"][0]["next_step"]
     wait_for_summary(cluster, "healthy")
-    assert status(node)["services"] == [service]
+    # The service was degraded while node 3 was away, so the time of its state may have changed.
+    assert status(node)["services"] == [service | {"since": ANY}]
+    assert re.findall("web on node1: (.*)", node.log.text(0)) == ["active"]
     assert cluster.wait_formed() == ring
     assert node.log.text(0).count("Cannot write to") == node.log.text(0).count("writable again") == 1
 
