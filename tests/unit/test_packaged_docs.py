@@ -17,6 +17,9 @@ pytestmark = pytest.mark.tier("test")
 STEPS = ("dh_installdocs", "dh_installchangelogs", "dh_compress")
 """The steps of the build that copy or rename documents, in their order."""
 
+ENVIRONMENT = {"PATH": os.defpath, "DEB_RULES_REQUIRES_ROOT": "no"}
+"""dpkg-buildpackage takes this value from debian/control. Without it, debhelper needs root."""
+
 CHANGELOG = """\
 aisexec (1) unstable; urgency=low
 
@@ -36,7 +39,7 @@ def test_every_link_leads_to_a_packaged_file(tmp_path: Path) -> None:
     rules = (ROOT / "debian/rules").read_text()
     for step in STEPS:
         command = ["debian/rules", f"override_{step}"] if f"\noverride_{step}:" in rules else [step]
-        subprocess.run(command, cwd=tmp_path, env={"PATH": os.defpath}, check=True, capture_output=True)
+        subprocess.run(command, cwd=tmp_path, env=ENVIRONMENT, check=True, capture_output=True)
 
     installed = tmp_path / "debian/aisexec/usr/share/doc/aisexec"
     links = [
