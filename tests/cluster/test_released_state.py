@@ -15,6 +15,7 @@ from aisexec.services.durable.codec import pack_record, unpack_record
 from aisexec.services.durable.writer import VIEW
 from aisexec_ipc import kv as wire
 from libais import ckpt, kv, msg
+from tests.conftest import variant
 from tests.harness.full_store import served
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, wait_until
@@ -75,10 +76,11 @@ def test_state_of_a_release_opens_whole(new_cluster, tmp_path, version, source):
 
 
 @pytest.mark.parametrize("source", [JOURNAL_FOLDER, BACKUP])
-def test_delayed_jobs_of_1_13_0_stay_delayed_until_they_are_due(new_cluster, tmp_path, source):
+@pytest.mark.parametrize("version", [variant("1.13.0"), "2.0.0"])
+def test_delayed_jobs_stay_delayed_until_they_are_due(new_cluster, tmp_path, version, source):
     cluster = new_cluster("a")
     node = cluster[1]
-    install_state(node, tmp_path, "1.13.0", source)
+    install_state(node, tmp_path, version, source)
     for due in [b"ready", b"soon"], []:
         cluster.start()
         with inside(node), msg.Handle(retry_for=TIMEOUT) as queues, queues.work_queue("delayed") as jobs:

@@ -1,4 +1,4 @@
-"""Records the inputs and assignments of AMF's table under release 1.13.0, for `table_replay.py`.
+"""Records the inputs and assignments of AMF's table under release 2.0.0, for `table_replay.py`.
 
     python -m tests.released.table_inputs scenarios     the release's own scenario tests, and simulator seeds
     python -m tests.released.table_inputs placement     random placement rules, reloads and failures
@@ -17,7 +17,7 @@ from random import Random
 import pytest
 
 from aisexec.config.types.canonical import as_json
-from aisexec.services.base.messages import LEVEL_1_13_0
+from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.failover.amf import codec, engine
 from aisexec.services.failover.amf.messages import RenewLease
 from aisexec_ipc.layouts.amf import Operation
@@ -27,7 +27,7 @@ SCENARIOS = [
     "amf_maintenance", "amf_placement", "amf_promotion", "amf_renaming", "amf_restarts", "amf_stop_order",
     "amf_failed_starts", "amf_replica_order", "amf_shutdowns", "amf_stop_causes", "amf_told_replicas",
     "amf_former_primaries", "amf_switchovers", "amf_without_provider", "service_maintenance",
-    "amf_elections", "amf_quorum_shutdowns", "amf_replica_edits",
+    "amf_choice_of_primary", "amf_quorum_shutdowns", "amf_replica_edits",
 ]  # fmt: skip
 SEEDS = range(1, 13)
 STEPS_MAX = 1500
@@ -76,8 +76,8 @@ class Recorder:
             except Exception:
                 self._ended.add(amf)
                 raise
-            # Beside a member of 1.12.0, the release follows rules that no later release needs.
-            if amf.table.protocol_level < LEVEL_1_13_0 or len(trace) == STEPS_MAX:
+            # Beside a member of 1.13.0, the release follows rules that no later release needs.
+            if amf.table.protocol_level < LEVEL_2_0_0 or len(trace) == STEPS_MAX:
                 self._ended.add(amf)
             if step and amf not in self._ended:
                 before, self._assignments[amf] = self._assignments.get(amf, {}), assignments_of(amf.table)
@@ -197,7 +197,7 @@ PARTS = {"scenarios": run_scenarios, "placement": run_placement}
 
 
 def path_of(part):
-    return Path(__file__).resolve().with_name(f"table-1.13.0-{part}.json.xz")
+    return Path(__file__).resolve().with_name(f"table-2.0.0-{part}.json.xz")
 
 
 def record(part):
