@@ -172,7 +172,6 @@ deb: bootstrap-deb
 	@rm -rf build/deb && mkdir -p build/deb/source
 	@$(copy_sources) | tar -x -C build/deb/source
 	@debian/make-changelog >build/deb/source/debian/changelog
-	@debian/make-changelog --news >build/deb/source/debian/NEWS
 	@cd build/deb/source && dpkg-buildpackage --build=binary --no-sign
 	@ls build/deb/*.deb
 

@@ -20,7 +20,6 @@ import pytest
 from aisexec.exit_codes import ExitCode
 from aisexec.services.ledger.storage import LEDGER_FILE
 from libais import ckpt, cmap, cpg, errors, kv, lck, msg
-from libais.errors import VersionError
 from tests.conftest import NewCluster, variant
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
@@ -269,7 +268,7 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
         workers[nodeid] = Worker(cluster[nodeid], jobs, incarnation)
         assert not jobs.wrong
         assert serves_work_queue(cluster[nodeid])
-        assert protocol_level(cluster[nodeid]) == (11 if nodeid == 3 else 10)
+        assert protocol_level(cluster[nodeid]) == (12 if nodeid == 3 else 11)
     check_total_order(cluster)
     check_checkpoint(cluster, b"end")
     for worker in workers.values():
@@ -400,7 +399,7 @@ def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster) -> No
     cluster[3].launch()
     assert cluster[3].wait() != 0
     assert "this node is too old to join aisexec" in cluster[3].log.text()
-    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.13\.0", TIMEOUT)
+    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 2\.0\.0", TIMEOUT)
     cluster.wait_formed((1, 2))
     check_old_program(cluster[1], old)
 
@@ -410,7 +409,7 @@ def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewC
     cluster = mixed_cluster(new_cluster, released(REFUSED), [1, 2])
     cluster[3].launch()
     assert cluster[3].wait() == ExitCode.INIT_SERVICES
-    assert "upgrade through 1.13.0, or with all nodes stopped" in cluster[3].log.text()
+    assert "upgrade through 2.0.0, or with all nodes stopped" in cluster[3].log.text()
     cluster.wait_formed((1, 2))
     with inside(cluster[1]), lck.Handle(retry_for=TIMEOUT) as locks, locks.exclusive("l", TIMEOUT) as lock:
         assert lock.number > 0
@@ -418,21 +417,12 @@ def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewC
 
 @pytest.mark.tier("all")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-@pytest.mark.parametrize("old", ["library", "daemon"])
-def test_oldest_release_whose_library_and_daemon_work_with_todays(new_cluster: NewCluster, old: str) -> None:
-    checkout = released(OLDEST_LIBRARY) if old == "daemon" else None
-    cluster = new_cluster("a", Settings(quorum={"provider": "corosync_votequorum"}, checkout=checkout))
+def test_oldest_library_works_with_todays_daemon(new_cluster: NewCluster) -> None:
+    cluster = new_cluster("a", Settings(quorum={"provider": "corosync_votequorum"}))
     cluster.start()
     with inside(cluster[1]), ckpt.Handle(retry_for=TIMEOUT) as handle:
         handle.mapping("state", durable=True)["kept"] = b"from the beginning"
-    if old == "library":
-        check_old_program(cluster[1], released(OLDEST_LIBRARY))
-        return
-    with inside(cluster[1]), msg.Handle(retry_for=TIMEOUT) as handle, handle.work_queue("jobs") as jobs:
-        with pytest.raises(VersionError, match=r"older than aisexec 1\.13\.0"):
-            jobs.counts()
-        jobs.put(b"job", delay=0.01)
-        jobs.get(TIMEOUT).ack()
+    check_old_program(cluster[1], released(OLDEST_LIBRARY))
 
 
 def outdated_cluster(new_cluster: NewCluster, notes: Path) -> Cluster:

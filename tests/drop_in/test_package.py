@@ -142,7 +142,6 @@ def test_content(package: Path) -> None:
         "/usr/share/fish/vendor_completions.d/aisctl.fish",
         "/usr/share/zsh/vendor-completions/_aisctl",
         "/usr/share/doc/aisexec/CHANGES.md",
-        "/usr/share/doc/aisexec/NEWS.Debian.gz",
         "/usr/share/doc/aisexec/copyright",
         "/usr/share/doc/aisexec/docs/index.md",
         "/usr/share/man/man5/amf.conf.5.gz",

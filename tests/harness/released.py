@@ -21,7 +21,7 @@ OLD_GUARD = "394ec47f"
 """Release 1.4.0, whose guard is refused. That guard needs no build."""
 
 OLDEST_LIBRARY = "a0f34fee"
-"""Release 1.11.0, the oldest one whose library is said to work, and whose daemon the library accepts."""
+"""Release 1.11.0, the oldest one whose library is said to work."""
 
 REFUSED = "3281579a"
 """Release 1.13.0, the newest one that cannot share a ring with this one."""

@@ -2,7 +2,6 @@
 
 import os
 import re
-import runpy
 import subprocess
 
 import pytest
@@ -29,7 +28,7 @@ def test_no_message_unit_playbook_or_page_names_a_removed_command():
 
 
 def test_table_shows_yes_for_each_replacement_that_asks():
-    rows = re.findall(r"^  \| `aisexec-.* \| (.*) \|$", CHANGES, re.M)
+    rows = re.findall(r"^\| `aisexec-.* \| (.*) \|$", CHANGES, re.M)
     spans = [span.split() for row in rows for span in re.findall("`([^`]+)`", row) if span != "--yes"]
     asking = {
         context.info_name
@@ -38,14 +37,6 @@ def test_table_shows_yes_for_each_replacement_that_asks():
     }
     assert len(spans) > 30
     assert [span for span in spans if bool(asking & set(span)) != ("--yes" in span)] == []
-
-
-def test_debian_shows_the_table_as_news():
-    entries = runpy.run_path(str(ROOT / "debian" / "make-changelog"))["entries"]
-    news = entries(CHANGES, "Maintainer <maintainer@example.org>", "+deb12", as_news=True)
-    assert re.search(r"^aisexec \(2\.0\.0\S*\) unstable; urgency=medium\n\n  aisexec-amf, ", news, re.M)
-    assert "\n  aisexec-msg purge, unlink\n      aisctl queue purge --yes, remove --yes\n" in news
-    assert "aisexec (1.13.0)" not in news
 
 
 def upgrade(root, files, old="1.13.0+deb12"):

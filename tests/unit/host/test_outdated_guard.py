@@ -19,7 +19,7 @@ from aisexec_guard import protocol
 from aisexec_guard.codec import decode_report, encode
 from aisexec_guard.launch import START, launch
 from tests.harness.node import ROOT
-from tests.harness.released import BUILD_TIMEOUT, extract_old_guard, released
+from tests.harness.released import BUILD_TIMEOUT, REFUSED, extract_old_guard, released
 from tests.harness.shared.unit.host_programs import Service
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, soon
@@ -120,8 +120,8 @@ def test_guard_that_upgrades_itself_is_accepted(guard, package):
 
 
 @pytest.mark.timeout(BUILD_TIMEOUT + 60)
-def test_guard_of_the_previous_release_is_asked_for_the_causes(tmp_path, monkeypatch):
-    (tmp_path / "aisexec_guard").symlink_to(released() / "guard")
+def test_guard_of_1_13_0_is_asked_for_the_causes(tmp_path, monkeypatch):
+    (tmp_path / "aisexec_guard").symlink_to(released(REFUSED) / "guard")
 
     def launch_previous(*arguments):
         return [word.replace("[:0] = [", f"[:0] = ['{tmp_path}', ") for word in launch(*arguments)]
