@@ -17,7 +17,7 @@ from aisexec.config.types.cluster import Cluster, Component
 from aisexec.config.types.failover_time import RESET_FACTOR, Loss, failover_times
 from aisexec.config.types.stop_time import (
     Timeouts,
-    node_stop_time,
+    ordered_stop_time,
     systemd_units,
     unit_stop_time,
     with_awaited,
@@ -188,7 +188,7 @@ def _stop_times(cluster: Cluster, describe: Describe, without_processes: Set[str
     @cache
     def of_node(nodeid: int) -> float:
         units = [unit for unit in cluster.units if unit.nodeid == nodeid]
-        return node_stop_time(cluster, units, timeouts)
+        return ordered_stop_time(cluster, units, timeouts)
 
     own = dict.fromkeys((group.number for group in cluster.groups), 0.0)
     for unit in cluster.units:

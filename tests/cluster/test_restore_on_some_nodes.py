@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import signal
 import subprocess
 
 import pytest
@@ -15,10 +14,8 @@ from tests.harness.config_file import Settings
 from tests.harness.full_store import served
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, wait_until
-from tests.harness.released import released
 from tests.harness.shared.cluster.aisctl import AISCTL, aisctl, ask
 from tests.harness.shared.cluster.state_command import run
-from tests.harness.shared.cluster.upgrade import upgrade_node
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.timeout(300)]
 
@@ -108,22 +105,3 @@ def test_choice_against_the_backup_names_the_absent_node(new_cluster, tmp_path):
     assert "resumed without node 3" in aisctl(cluster[2], "state go-on --yes")
     assert keys_on(cluster[1]) == LATER
     assert keys_kept_aside(cluster[1]) == len(SAVED)
-
-
-@pytest.mark.tier("all")
-def test_previous_release_decides_and_reads_a_restored_journal(new_cluster, tmp_path):
-    cluster = new_cluster("aa", Settings(totem=TOTEM, quorum=QUORUM | {"two_node": 1}, checkout=released()))
-    cluster.start()
-    upgrade_node(cluster, 1)
-    restore_after_a_mistake(cluster, [1], tmp_path / "backup")
-    cluster.start()
-    assert [keys_on(node) for node in cluster.nodes.values()] == [LATER, LATER]
-    assert keys_kept_aside(cluster[1]) == len(SAVED)
-
-    for node in cluster.nodes.values():
-        node.signal(signal.SIGTERM)
-        node.wait()
-        shutil.rmtree(node.state_dir / JOURNAL_FOLDER)
-        run(node, "restore", "--yes", tmp_path / "backup")
-    cluster.start()
-    assert [keys_on(node) for node in cluster.nodes.values()] == [SAVED, SAVED]

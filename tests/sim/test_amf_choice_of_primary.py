@@ -387,19 +387,6 @@ def change_release(cluster, name, *, is_previous):
     cluster.play(f"restart-daemon {name} 1", "settle")
 
 
-def test_agent_elects_afresh_once_a_member_has_the_previous_release():
-    with databases(3) as cluster:
-        write(cluster)
-        assert scores(cluster) == {1: "1", 2: "1", 3: "1"}
-        change_release(cluster, "node2", is_previous=True)
-        assert scores(cluster) == {1: "1"}
-        cluster["node2"].link = Link.SILENT
-        cluster["node1"].write()
-        cluster.play("power-off node1")
-        assert cluster.wait_for_primary() == "node3"
-        assert scores(cluster)[3] == "100"
-
-
 @pytest.mark.parametrize("end", ["power-off", "shut-down"])
 def test_replica_takes_over_when_the_last_member_with_the_previous_release_leaves(end):
     with databases(2) as cluster:

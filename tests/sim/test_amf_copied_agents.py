@@ -22,11 +22,11 @@ def test_takeover_waits_for_proof(step):
 
 
 @pytest.mark.parametrize("has_previous_release", [False, True])
-def test_services_claim_its_disk_only_if_all_members_do(has_previous_release):
+def test_services_claim_its_disk(has_previous_release):
     first = service_on("a", "alpha beta", f"{FILESYSTEM}\n run = /bin/program a")
     second = service_on("b", "beta alpha", FILESYSTEM.replace("/srv", "/mnt") + "\n run = /bin/program b")
     cluster = Failover(first + second)
     cluster.node("gamma").is_previous_release = has_previous_release
     cluster.start().pass_time(10)
     assert (cluster.engine().context.protocol_level == OLDEST_LEVEL) is has_previous_release
-    assert len(cluster.running("a") + cluster.running("b")) == (2 if has_previous_release else 1)
+    assert len(cluster.running("a") + cluster.running("b")) == 1

@@ -6,13 +6,12 @@ import pytest
 
 from aisexec.services.failover.amf.health.unscored import RISK, SCORE_WAIT
 from aisexec_ipc.status.advice import Act, Fact
-from aisexec_ipc.status.health import ClusterHealth, Health
+from aisexec_ipc.status.health import ClusterHealth
 from aisexec_tools.sim.cluster.electing_agent import AGENT
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.operations.logbook import Recovery
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.amf import kept_rows
-from tests.conftest import variant
 from tests.golden.failover.script import perform
 from tests.golden.failover.world import World
 
@@ -38,8 +37,6 @@ def play(world, *commands):
 
 def boot(world, count, agent=AGENT, *commands, roles="standby = all"):
     play(world, f"service db: agent = {agent}; {roles}", f"nodes {count}", *commands)
-    for node in world.agents:
-        node.is_previous_release = agent != OTHER_AGENT  # otherwise MariaDB's scores do not count
     play(world, "ready")
 
 
@@ -108,46 +105,18 @@ def test_absent_stale_replica_of_another_agent_is_not_asked_for(world):
     assert ways_out(world) == [promote("node1"), promote("node2")]
 
 
+def test_missing_score_of_another_agent_is_not_overridden(world):
+    boot(world, 2, OTHER_AGENT)
+    play(world, "shut-down node1", "settle", "score node2 none", "power-off node2", "run 1")
+    play(world, "power-on node1", "power-on node2", MINUTE)
+    assert (status(world).active, ways_out(world)) == ((), [promote("node2")])
+
+
 def test_several_primaries_get_no_command_that_would_be_refused(world):
     boot(world, 2, OTHER_AGENT, "score node1 none", "score node2 none", roles="promoted = all")
     play(world, MINUTE)
     assert status(world).reason.startswith(WAITED)
     assert ways_out(world) == [(Act.REMOVE_CAUSE, "node1")]
-
-
-@pytest.mark.parametrize("count", [2, variant(3)])
-def test_fresh_mariadb_names_the_cause_and_the_command(world, count):
-    boot(world, count, f"{AGENT} empty=1")
-    play(world, MINUTE)
-    service = status(world)
-    assert (service.state, service.in_transition) == (Health.FAILED, False)
-    assert "The agent has published no GTID" in service.reason
-    assert follow(world, ways_out(world)[0]) == ("node1",)
-
-
-def test_replica_that_completes_the_election_comes_before_a_forced_promotion(world):
-    boot(world, 3)
-    play(world, "aisctl node standby node3", "power-off node1", MINUTE)
-    reason = status(world).reason
-    assert "Current: node1 (last primary, absent), node2 (GTID 0-1-1). Scored: none." in reason
-    unstandby = ("aisctl", "node", "unstandby", "node3")
-    assert ways_out(world) == [unstandby, (Act.BRING_BACK, "node1"), promote("node2")]
-    assert follow(world, unstandby) == ("node2",)
-
-
-def test_absent_node_is_not_asked_for_once_mariadb_has_scored_a_stale_replica(world):
-    boot(world, 3)
-    stale, last, lagging = (node.electing.database() for node in world.agents)
-    play(world, "aisctl service move db node2", "aisctl node standby node1", "settle")
-    lagging.source = ""
-    last.write()
-    stale.rows = list(last.rows)
-    play(world, "aisctl service stop db", "aisctl node unstandby node1", "aisctl service start db --no-wait")
-    play(world, "settle", "shut-down node3", MINUTE)
-    reason = status(world).reason
-    assert "Scored: node1 (stale, GTID 0-2-2). The agent does not elect again" in reason
-    assert ways_out(world) == [promote("node2")]
-    assert follow(world, promote("node2")) == ("node2",)
 
 
 def test_node_that_is_asked_for_after_an_orderly_shutdown_ends_the_wait(world):
@@ -158,13 +127,6 @@ def test_node_that_is_asked_for_after_an_orderly_shutdown_ends_the_wait(world):
     assert ways_out(world)[0] == (Act.BRING_BACK, "node3")
     play(world, "power-on node3", "settle")
     assert status(world).active
-
-
-def test_member_of_the_previous_release_changes_nothing(world):
-    play(world, f"service db: agent = {AGENT} empty=1; standby = all", "nodes 2")
-    world.node("node1").is_previous_release = True
-    play(world, "ready", MINUTE)
-    assert follow(world, ways_out(world)[0]) == ("node1",)
 
 
 def test_simulated_operator_follows_the_advice():

@@ -121,34 +121,25 @@ def test_plan_of_a_long_chain_fits_into_a_request():
 
 
 @pytest.mark.parametrize(
-    ("bodies", "ordered", "old"),
+    ("bodies", "ordered"),
     [
-        ({"a": f"{DISK}\n{PROGRAM}"}, 0, 0),
-        ({"a": f"{DISK}\n{AGENT % 2}"}, 2, 2),
-        ({"a": f"{STORAGE}\n{DISK}"}, 32, 32),
-        ({"a": f"cleanup = /bin/clean\n{DISK}"}, 40, 40),
-        ({"a": f"{STORAGE}\nmount = UUID=1234 /srv"}, 32, 32),
-        ({"a": f"{STORAGE}\nmount = server:/a=b /srv nfs"}, 2, 2),
-        ({"a": f"{STORAGE}\nmount = //server/share /srv cifs"}, 2, 2),
-        ({"a": f"{STORAGE}\nmount = /data /srv none bind"}, 2, 2),
-        ({"a": AGENT % 2, "b": f"after = a\n{DISK}"}, 32, 32),
-        ({"a": AGENT % 2, "b": f"after = a\n{PROGRAM}", "c": f"after = b\n{DISK}\n{AGENT % 3}"}, 35, 35),
-        ({"a": f"cleanup = /bin/a\n{PROGRAM}", "b": f"after = a\ncleanup = /bin/b\n{PROGRAM}"}, 20, 20),
-        # Release 1.13.0 allows for an old guard, which takes longer for these.
-        ({"a": f"cleanup = /bin/clean\n{PROGRAM}", "b": AGENT % 20}, 20, 30),
-        ({"a": f"{STORAGE}\n{DISK}", "b": AGENT % 40}, 40, 42),
+        ({"a": f"{DISK}\n{PROGRAM}"}, 0),
+        ({"a": f"{DISK}\n{AGENT % 2}"}, 2),
+        ({"a": f"{STORAGE}\n{DISK}"}, 32),
+        ({"a": f"cleanup = /bin/clean\n{DISK}"}, 40),
+        ({"a": f"{STORAGE}\nmount = UUID=1234 /srv"}, 32),
+        ({"a": f"{STORAGE}\nmount = server:/a=b /srv nfs"}, 2),
+        ({"a": f"{STORAGE}\nmount = //server/share /srv cifs"}, 2),
+        ({"a": f"{STORAGE}\nmount = /data /srv none bind"}, 2),
+        ({"a": AGENT % 2, "b": f"after = a\n{DISK}"}, 32),
+        ({"a": AGENT % 2, "b": f"after = a\n{PROGRAM}", "c": f"after = b\n{DISK}\n{AGENT % 3}"}, 35),
+        ({"a": f"cleanup = /bin/a\n{PROGRAM}", "b": f"after = a\ncleanup = /bin/b\n{PROGRAM}"}, 20),
+        ({"a": f"cleanup = /bin/clean\n{PROGRAM}", "b": AGENT % 20}, 20),
+        ({"a": f"{STORAGE}\n{DISK}", "b": AGENT % 40}, 40),
     ],
 )
-def test_stop_time_of_a_node_follows_the_order_of_its_guard(bodies, ordered, old):
+def test_stop_time_of_a_node_follows_the_order_of_its_guard(bodies, ordered):
     assert stop_times(Failover(services(**bodies)).start()).of_node(1) == ordered
-    assert stop_times(with_previous_release(services(**bodies), "gamma")).of_node(1) == old
-
-
-def with_previous_release(text, name):
-    cluster = Failover(text)
-    if name:
-        cluster.node(name).is_previous_release = True
-    return cluster.start()
 
 
 BODIES = {"plain": PROGRAM, "quick": f"cleanup = /bin/clean\n{PROGRAM}", "slow": f"{AGENT % 20}\n{PROGRAM}"}
@@ -167,18 +158,8 @@ def waits_after_the_lease(cluster):
     return [round(time - times[0]) for time in times[1:]]
 
 
-@pytest.mark.parametrize(("previous", "waits"), [("", [10, 20]), ("gamma", [30, 30]), ("alpha", [30, 30])])
-def test_takeover_allows_for_an_old_guard_only_beside_the_previous_release(previous, waits):
-    assert waits_after_the_lease(with_previous_release(UNEQUAL, previous)) == waits
-
-
-def test_takeover_is_shorter_once_the_last_node_is_upgraded():
-    cluster = with_previous_release(UNEQUAL, "gamma")
-    cluster.pass_time(2)
-    cluster.node("gamma").is_previous_release = False
-    cluster.node("gamma").restart(0.3)
-    cluster.pass_time(5)
-    assert waits_after_the_lease(cluster) == [10, 20]
+def test_takeover_of_each_service_waits_for_its_own_stop_time():
+    assert waits_after_the_lease(Failover(UNEQUAL).start()) == [10, 20]
 
 
 def test_outdated_step_is_awaited_in_the_order_of_the_new_file():

@@ -1,4 +1,4 @@
-"""An open switchover outlasts a daemon's restart, also between this release and 1.13.0."""
+"""An open switchover outlasts a daemon's restart, also between this release and the previous one."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from tests.harness.shared.sim.databases import databases
 pytestmark = pytest.mark.tier("ci")
 
 
-def test_switchover_is_noted_and_resumed_in_the_form_of_1_13_0(monkeypatch):
+def test_switchover_is_noted_and_resumed_in_the_form_of_the_previous_release(monkeypatch):
     noted = []
     write = ResourceNote.set_switchovers
 

@@ -321,32 +321,9 @@ def test_upgrade_stops_nothing_and_unmounts_the_disk_of_a_standby():
     for name in ("beta", "gamma"):
         cluster.upgrade(name)
         assert cluster.mounted == ["alpha"]
-        assert "mounted outside cluster control" in cluster.order(Operation.SI_SWAP, "db", name)
     cluster.is_shared = True
     cluster.upgrade("alpha")
     assert main.is_alive
-    assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
-    assert cluster.serves_on("beta")
-
-
-def test_start_waits_for_the_upgrade_of_a_node_that_has_run_the_service():
-    cluster = Installed(previous=["alpha"])
-    cluster.node("alpha").machine.disk_inspector = ()
-    cluster.begin()
-    assert "mounted outside cluster control" in cluster.order(Operation.LOCK, "alpha", at="beta")
-    cluster.shut_down("alpha")
-    cluster.node("alpha").start()
-    cluster.pass_time(10)
-    assert "until all nodes are upgraded" in cluster.status().reason
-    cluster.node("alpha").machine.disk_inspector = (DISK_INSPECTOR,)
-    cluster.upgrade("alpha")
-    assert cluster.serves_on("beta")
-
-
-def test_disk_is_unmounted_before_an_older_node_learns_of_the_stop():
-    cluster = Installed(previous=["beta"])
-    cluster.node("beta").machine.disk_inspector = ()
-    cluster.begin()
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
     assert cluster.serves_on("beta")
 
@@ -387,9 +364,11 @@ def test_copies_with_local_disks_all_start():
 
 
 def test_upgrade_stops_no_copy():
-    cluster = Installed(COPIES, previous=ALL)
-    cluster.is_shared = False
+    """An older release has started all copies on one disk. Here, their disks differ until the upgrade."""
+    cluster = Installed(COPIES, uuids=LOCAL, previous=ALL)
     assert cluster.start().serves_on(*ALL)
+    for name, uuid in zip(ALL, SHARED, strict=True):
+        cluster.kernel(name).disks.uuids[DEVICE] = uuid
     mains = [cluster.kernel(name).systemd.unit(UNIT).main for name in ALL]
     for name in ALL:
         cluster.upgrade(name)

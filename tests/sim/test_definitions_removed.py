@@ -225,10 +225,3 @@ def test_removal_in_another_cluster_does_not_count():
         node.options = replace(node.options, addresses={n: f"198.51.100.{n}" for n in cluster.nodes})
     start_in_turn(cluster, "alpha beta gamma")
     assert cluster.running("db") == ["gamma"]
-
-
-def test_stored_removal_does_not_count_beside_the_previous_release():
-    cluster = after_removal_without_gamma()
-    cluster.node("gamma").is_previous_release = True
-    start_in_turn(cluster, "alpha beta gamma")
-    assert cluster.running("db") == ["gamma"]

@@ -367,9 +367,3 @@ def test_restored_nodes_wait_for_a_member_that_is_loading():
     story.at(13, lambda: story.follow_advice(1))
     story.ends_with(LATER)
     assert loading == [True]
-
-
-def test_newest_view_wins_beside_the_previous_release_and_the_restored_journal_is_kept():
-    story = meeting(THREE, [1, 2], "6 release 3 previous\n")
-    story.ends_with(LATER)
-    assert story.kept() == {1: [BACKUP], 2: [BACKUP]}

@@ -58,12 +58,10 @@ def _users_by_device(cluster: Cluster, counts: Callable[[Component], bool]) -> d
     return users
 
 
-def disk_users(
-    cluster: Cluster, counts: Callable[[Component], bool] = may_be_disk
-) -> dict[Disk, list[Group]]:
+def disk_users(cluster: Cluster) -> dict[Disk, list[Group]]:
     """Return each disk, and each mount unit that may be one, with the services that mount it."""
     found: dict[Disk, list[Group]] = {}
-    for device, groups in _users_by_device(cluster, counts).items():
+    for device, groups in _users_by_device(cluster, may_be_disk).items():
         disks: dict[Disk, list[Group]] = {}
         for group in groups:
             hosts = _hosts(cluster, group)

@@ -42,10 +42,6 @@ def systemd_units(units: Iterable[Unit]) -> list[str]:
     return sorted({one.systemd_unit for unit in units for one in unit.components} - {""})
 
 
-def _is_last(component: Component) -> bool:
-    return component.carries or component.kind is Kind.CLEANUP
-
-
 def _is_block_mount(component: Component) -> bool:
     """Return True for a mount of a block device or an image. The guard detaches other mounts at once."""
     device, _, _, options = component.mount
@@ -60,8 +56,6 @@ class Timeouts(NamedTuple):
     """Returns an agent's stop timeout: that of its `stop` line, or else the one in its metadata."""
     without_processes: Set[str]
     """The systemd units that the guard has to stop, because killing them would not end their work."""
-    allows_old_guard: bool = False
-    """True to compute the times as release 1.13.0 does, whose guard may still be one of 1.5.0 or earlier."""
 
     def awaited(self, unit: Unit, component: Component) -> float:
         """Return the seconds for which other nodes wait for the own stop of one of a unit's components."""
@@ -71,25 +65,6 @@ class Timeouts(NamedTuple):
         if is_unfenced_disk or component.systemd_unit in self.without_processes:
             return component.times.terminate
         return command_timeout(component)
-
-
-def node_stop_time(cluster: Cluster, units: Sequence[Unit], timeouts: Timeouts) -> float:
-    """Return the seconds in which a node's guard stops everything that other nodes wait for."""
-    seconds = ordered_stop_time(cluster, units, timeouts)
-    return max(seconds, _two_stage_time(cluster, units, timeouts)) if timeouts.allows_old_guard else seconds
-
-
-def _two_stage_time(cluster: Cluster, units: Sequence[Unit], timeouts: Timeouts) -> float:
-    """Return the time of an old guard, which stops storage and runs `cleanup` after all other stops."""
-    needed = {number for group in cluster.groups for number in group.needs}
-    first = last = in_turn = 0.0
-    for unit in units:
-        own = sum(timeouts.awaited(unit, one) for one in unit.components if not _is_last(one))
-        first = max(first, own)
-        last = max(last, sum(timeouts.awaited(unit, one) for one in unit.components if _is_last(one)))
-        if unit.group in needed or cluster.groups[unit.group].needs:
-            in_turn += own
-    return max(first, in_turn) + last
 
 
 def ordered_stop_time(cluster: Cluster, units: Sequence[Unit], timeouts: Timeouts) -> float:
@@ -128,8 +103,8 @@ def unit_stop_time(unit: Unit, needed: Set[int], timeouts: Timeouts) -> float | 
     Only that node knows the metadata of its own agents, and it announces one time for all of them.
     """
     commands = (one for one in unit.components if one.kind not in (Kind.ADDRESS, Kind.MOUNT))
-    if any(_is_last(one) if timeouts.allows_old_guard else one.carries for one in commands):
-        return None  # the command waits for an unmount, or for an old guard's first stage
+    if any(one.carries for one in commands):
+        return None  # the command waits for an unmount
     if not all(one.times.terminate for one in agents_of(unit)):
         return None
     seconds = sum((timeouts.awaited(unit, one) for one in unit.components), 0.0)

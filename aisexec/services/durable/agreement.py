@@ -53,7 +53,7 @@ class Agreement:
     """
     loading: frozenset[int] = NO_NODES
     """Members that were still loading their journals when the ring began. They are not `present`."""
-    origins: Origins = field(default_factory=lambda: Origins({}, may_exclude=False))
+    origins: Origins = field(default_factory=lambda: Origins({}))
     origin: Origin = NO_ORIGIN
     """The origin of the state of this ring's views."""
     chosen: int | None = None

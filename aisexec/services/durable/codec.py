@@ -128,7 +128,7 @@ def unpack_status(message: bytes) -> tuple[int, Status]:
 
 
 def pack_record(view: View, position: int, *, complete: bool, origin: Origin = NO_ORIGIN) -> bytes:
-    """Encode the journal's record of the newest view that this node was in. Release 1.13.0 skips `origin`."""
+    """Encode the journal's record of the newest view that this node was in."""
     return _packed([complete, position, *_view_numbers(view), *(() if origin == NO_ORIGIN else origin)])
 
 

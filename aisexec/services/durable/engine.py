@@ -25,7 +25,7 @@ from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Change
 from aisexec.services.base.exit import ExitWait, Reason, Stage
 from aisexec.services.base.machine import Writes
-from aisexec.services.base.messages import EXEC_HEADER, LEVEL_2_0_0
+from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.base.timers import Alarm
@@ -687,16 +687,11 @@ class Durable(Service):
         """Multicast this node's status once. A loading node sends none, and so counts as absent."""
         if self.is_loading:
             return True
-        self._forced &= self._knows_origins  # an older member would force the other side
         own = self._own_status()
         if not self._sync_sent and self.context.multicast([codec.pack_status(self._ring_seq, own)]):
             self._sync_sent = True
             self._sent_status = own
         return self._sync_sent
-
-    @property
-    def _knows_origins(self) -> bool:
-        return self.context.protocol_level >= LEVEL_2_0_0
 
     def sync_activate(self) -> None:
         """Decide whose state is authoritative. The services that synchronise after this one depend on it."""
@@ -705,7 +700,7 @@ class Durable(Service):
         unconfigured = self.context.aisexec_members - with_service
         loading = with_service - self._statuses.keys()  # a loading node sends no status
         present = frozenset(self.context.members) - loading
-        origins = Origins(self._statuses, may_exclude=self._knows_origins)
+        origins = Origins(self._statuses)
         statuses = origins.counted_statuses()
         self._agreement = Agreement(
             self._ring_seq, present, statuses, position, self._on_view, unconfigured, loading, origins

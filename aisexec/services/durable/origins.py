@@ -31,16 +31,14 @@ class Side(NamedTuple):
 class Origins:
     """The origins of a ring's journals when the ring began. They are the same on all nodes."""
 
-    def __init__(self, statuses: Mapping[int, Status], *, may_exclude: bool) -> None:
-        """`may_exclude` is False beside a release that knows no origins. Only view numbers count then."""
+    def __init__(self, statuses: Mapping[int, Status]) -> None:
         self._statuses = dict(statuses)
-        self._may_exclude = may_exclude
         self._origins = _comparable_origins(statuses)
         self.excluded = NO_NODES
         """The nodes whose journals count as empty, because those of another origin prevail."""
         self.choices: tuple[Side, ...] = ()
         """The sides among which an operator has to choose, the restored ones first. Usually none."""
-        if may_exclude and len(set(self._origins.values())) > 1:
+        if len(set(self._origins.values())) > 1:
             self.excluded = frozenset(self._origins.keys() - self._choose())
 
     def _choose(self) -> frozenset[int]:
@@ -85,7 +83,7 @@ class Origins:
     def involves_restore(self) -> bool:
         """True if the origins differ, or the journals are restored ones."""
         origins = set(self._origins.values())
-        return self._may_exclude and (len(origins) > 1 or any(origin.is_restored for origin in origins))
+        return len(origins) > 1 or any(origin.is_restored for origin in origins)
 
     def side_of(self, nodeid: int) -> Side | None:
         """Return the one of the `choices` to which a node belongs."""
@@ -96,12 +94,10 @@ class Origins:
 
     def is_restore(self, sources: Collection[int]) -> bool:
         """Return True if a view with the state of these nodes is the first to serve a restored backup."""
-        return self._may_exclude and self._origin_of(sources).is_restored
+        return self._origin_of(sources).is_restored
 
     def served(self, sources: Collection[int]) -> Origin:
         """Return the origin that the nodes record with a view that has the state of `sources`."""
-        if not self._may_exclude:
-            return NO_ORIGIN  # the older release records none, and must not differ after its upgrade
         origin = self._origin_of(sources)
         if not origin.is_restored:
             return origin

@@ -8,7 +8,7 @@ can know that. No fault of a replica or of a query may end a primary.
 
 A run is judged up to the first step that is not in that list, or that begins within 2.5 s of another. A
 shrunk plan therefore stays valid, and plans of the profile `edits` are judged too. The promotion is due
-within 30 seconds. Decisions of the previous release are exempt.
+within 30 seconds.
 """
 
 from __future__ import annotations

@@ -8,8 +8,6 @@ from __future__ import annotations
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from aisexec.services.base.messages import LEVEL_2_0_0
-
 if TYPE_CHECKING:
     from aisexec_tools.sim.cluster.database import Database, Row
 
@@ -52,7 +50,7 @@ class Witness:
         self.is_sound = True
         """False from a failed action of the agent until the next promotion."""
         self._promised: dict[Row, float] = {}
-        """The rows that the server has acknowledged under today's rules, each with that time."""
+        """The rows that the server has acknowledged, each with that time."""
         self._judged_since = inf
         """The time since which the cluster has been able to compare the replicas with this primary."""
         self._overdue_until = self._final_until = -inf
@@ -64,23 +62,12 @@ class Witness:
         self._waits_since = inf
 
     @property
-    def _has_todays_rules(self) -> bool:
-        node = self._server.node
-        return node.serving and node.executive.sync.protocol_level >= LEVEL_2_0_0
-
-    @property
-    def _has_previous_release(self) -> bool:
-        node = self._server.node
-        return any(peer.incarnation in node.world.history.previous_release for peer in node.peers.values())
-
-    @property
     def _can_decide(self) -> bool:
         node = self._server.node
-        return self._has_todays_rules and node.executive.quorate and not node.paused
+        return node.serving and node.executive.quorate and not node.paused
 
     def on_acknowledged(self, row: Row) -> None:
-        if not self._has_previous_release:
-            self._promised[row] = self._server.node.now
+        self._promised[row] = self._server.node.now
 
     def on_started(self) -> None:
         self._judged_since = self._demoted_at = self._waits_since = inf
@@ -99,7 +86,7 @@ class Witness:
         kept, servers = set(server.rows), list(server.servers().values())
         held = {one.node.nodeid: set(one.received) for one in servers if one.runs}
         losses = tuple(loss for one in servers for loss in one.witness._give_up(kept, held))
-        if losses and not self._has_previous_release:
+        if losses:
             server.node.guard.components.record(GIVEN_UP, server.component, server.agent, losses)
 
     def _give_up(self, kept: set[Row], held: dict[int, set[Row]]) -> list[Loss]:

@@ -6,7 +6,7 @@ import random
 from collections.abc import Mapping
 from typing import Final, NamedTuple, cast
 
-from aisexec.config.types.stop_time import Timeouts, node_stop_time, systemd_units
+from aisexec.config.types.stop_time import Timeouts, ordered_stop_time, systemd_units
 from aisexec.config.types.unit_properties import is_service
 from aisexec.services.failover.amf.drivers.ocf import STOP_TIMEOUT
 from aisexec.services.ledger.engine import Ledger
@@ -108,7 +108,7 @@ class Run:
         others = {name for name in systemd_units(cluster.units) if not is_service(name)}
         timeouts = Timeouts(lambda agent: agent.times.terminate or STOP_TIMEOUT, others)
         by_node = ([one for one in cluster.units if one.nodeid == node.nodeid] for node in cluster.nodes)
-        stops = (node_stop_time(cluster, units, timeouts) for units in by_node)
+        stops = (ordered_stop_time(cluster, units, timeouts) for units in by_node)
         return RECOVERY_TIMEOUT + LEASES * self.model.lease + max(stops, default=0.0)
 
     def outcome(self) -> Outcome:

@@ -21,7 +21,7 @@ its file only after a reload, or if all nodes have a file.
 
 A node stores a removal together with the addresses of the nodelist, and discards it if they differ at its
 start. A stored removal is *unconfirmed* until a ring with quorum has used it. An unconfirmed removal loses
-against definitions that a member is serving with quorum, and is not announced below LEVEL_2_0_0.
+against definitions that a member is serving with quorum.
 
 Before a reload, each verdict of configuration/reload.py is followed by a summary of the sender's settings.
 Each line has a name, a value and a position, separated by tabs. The fence command and the lines of amf.conf

@@ -16,7 +16,6 @@ from dataclasses import replace
 from typing import ClassVar, Final
 
 from aisexec.config.types.options import ConfigResult, Reconfiguration
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.configuration.definitions import codec
 from aisexec.services.configuration.definitions.codec import Function
@@ -259,21 +258,18 @@ class Definitions(Service):
     def _current_exchange(self) -> Exchange:
         """Return this ring's exchange. It is created on first use, when quorum has been decided."""
         if self._exchange is None:
-            own, level = self._announcement(), self.context.protocol_level
+            own = self._announcement()
             held = self._held if own.version.fingerprint == self._held.fingerprint else self._file
             self._sent_vote = own.file, False
             copies = self._is_authenticated
-            self._exchange = Exchange(self.context.nodeid, own, held, self._file, copies=copies, level=level)
+            self._exchange = Exchange(self.context.nodeid, own, held, self._file, copies=copies)
         return self._exchange
 
     def _announcement(self) -> Announce:
         version, quorate = Version(self._generation, self._held.fingerprint), self.context.quorate
         if version.fingerprint == NO_FILE:  # a node that merely has no file does not compete
             version = self._agreed if self._agreed.is_removal else NO_VERSION
-        if self.context.protocol_level >= LEVEL_2_0_0:
-            quorate = not self._is_removal_unconfirmed if version.is_removal else quorate and self._had_quorum
-        elif self._is_removal_unconfirmed:  # release 1.13.0 forgets a removal, and starts from its file
-            version = Version(0, self._file.fingerprint)
+        quorate = not self._is_removal_unconfirmed if version.is_removal else quorate and self._had_quorum
         return Announce(self._ring_seq, version, self._file.fingerprint, quorate)
 
     def sync_process(self) -> bool:

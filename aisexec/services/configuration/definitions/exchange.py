@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence, Set
 from typing import Final
 
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.configuration.definitions import codec
 from aisexec.services.configuration.definitions.document import EMPTY, Document, unpack_document
 from aisexec.services.configuration.definitions.limits import DEFINITIONS_BYTES_MAX, PART_BYTES
@@ -17,11 +16,8 @@ NO_VERSION: Final = Version(0, NO_FILE)
 class Exchange:
     """The announcements of one ring, and the winning definitions as they arrive."""
 
-    def __init__(
-        self, nodeid: int, own: Announce, held: Document, file: Document, *, copies: bool, level: int
-    ) -> None:
+    def __init__(self, nodeid: int, own: Announce, held: Document, file: Document, *, copies: bool) -> None:
         """`copies` is True if definitions may be sent to and accepted from other nodes."""
-        self._level = level
         self._nodeid = nodeid
         self._own = own
         self._held = held
@@ -61,7 +57,7 @@ class Exchange:
         """The member whose definitions win: the newest, then those in service, then the commonest."""
         used = {n: one for n, one in self.announcements.items() if one.version != NO_VERSION}
         is_serving = any(one.quorate and not one.version.is_removal for one in used.values())
-        if is_serving and self._level >= LEVEL_2_0_0:
+        if is_serving:
             # The members may have been reinstalled since an unconfirmed removal. It must stop no service.
             used = {n: one for n, one in used.items() if one.quorate or not one.version.is_removal}
         fingerprints = [one.version.fingerprint for one in used.values()]
@@ -88,9 +84,7 @@ class Exchange:
     def is_removal_unconfirmed(self) -> bool:
         """True if the winner is a removal that the members know only from their state files."""
         donor = self._donor
-        if donor is None or self._level < LEVEL_2_0_0:
-            return False
-        return self.winner.is_removal and not self.announcements[donor].quorate
+        return donor is not None and self.winner.is_removal and not self.announcements[donor].quorate
 
     def winning_document(self) -> Document:
         """Return the winning definitions. Raise ValueError with the reason if this node cannot have them."""

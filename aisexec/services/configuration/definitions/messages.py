@@ -37,10 +37,9 @@ class Announce(NamedTuple):
     file: bytes
     """The fingerprint of the sender's amf.conf."""
     quorate: bool
-    """True if the sender has quorum, which a node that has just started never has.
+    """True if the sender has quorum, and had it in its previous ring. A node that has just started has not.
 
-    From level 2.0.0 on, it must have had quorum in its previous ring too. With a removal, the field then says
-    that the removal is confirmed: the sender does not know it merely from a state file.
+    With a removal, the field says that it is confirmed: the sender does not know it merely from a state file.
     """
 
 

@@ -35,7 +35,7 @@ from aisexec.config.types.options import (
     Reconfiguration,
 )
 from aisexec.services.base.accepted import accept, load_accepted, needed_keys
-from aisexec.services.base.messages import EXEC_HEADER, LEVEL_2_0_0
+from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.configuration.definitions.comparison import pack_summary, summarise
@@ -70,7 +70,7 @@ from aisexec.services.configuration.distribution.messages import (
     Want,
 )
 from aisexec.services.configuration.distribution.preview import NO_MAINTENANCE, Maintenance
-from aisexec.services.configuration.distribution.refusals import refuse_hazards, unmarked
+from aisexec.services.configuration.distribution.refusals import refuse_hazards
 from aisexec.services.configuration.distribution.round import Round, base_of, node_names
 from aisexec.services.failover.amf.admin.replica_edits import review
 from aisexec.services.failover.amf.engine import Amf
@@ -338,8 +338,6 @@ class Distribution(Service):
 
     def _sendable(self, findings: Findings) -> Findings:
         """Shorten findings to the limits."""
-        if self.context.protocol_level < LEVEL_2_0_0:
-            findings = unmarked(findings)
         kept = [
             finding[:REPORT_LINE_MAX]
             if isinstance(finding, str)

@@ -36,17 +36,14 @@ def without_own_disks(verdicts: Mapping[int, Verdict], cluster: Cluster) -> dict
         return any(hazard.is_disk and hazard.service in own for hazard in _hazards((finding,)))
 
     def remaining(findings: Findings) -> Findings:
-        return unmarked(tuple(finding for finding in findings if not is_local(finding)))
+        kept = (finding for finding in findings if not is_local(finding))
+        # The client needs only the texts, because the daemons have judged the hazards.
+        return tuple(one if isinstance(one, str) else replace(one, hazard=None) for one in kept)
 
     return {
         nodeid: verdict._replace(errors=remaining(verdict.errors), warnings=remaining(verdict.warnings))
         for nodeid, verdict in verdicts.items()
     }
-
-
-def unmarked(findings: Findings) -> Findings:
-    """Return the findings without their field `hazard`, which release 1.13.0 cannot decode."""
-    return tuple(one if isinstance(one, str) else replace(one, hazard=None) for one in findings)
 
 
 def _hazards(findings: Findings) -> list[Hazard]:

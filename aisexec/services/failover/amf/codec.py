@@ -129,7 +129,6 @@ class Kind(IntEnum):
     SHUTDOWN = 50
     SERVICES_STOPPED = 51
     DISKS_FREE = 56
-    OLD_GUARD = 57
     FAILURES = 58
     STRAYS = 60
     LEFTOVERS = 70
@@ -207,7 +206,6 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], Slots]]] = {
     WaitReport: lambda m: Slots(Function.CONTINUE, m.ring, Kind.WAITS, payload=_pack_waits(m)),
     ReloadApplied: lambda m: Slots(Function.CONTINUE, detail=Kind.RELOAD_APPLIED),
     ReloadPosition: lambda m: Slots(Function.CONTINUE, m.ring, Kind.RELOAD_POSITION, m.checksum),
-    # Unlike a `NamedReport`, this counts as `Continue` if it reaches a joining member with 1.13.0.
     PositionReport: lambda m: Slots(
         Function.CONTINUE, detail=Kind.POSITION, payload=named_fields.pack(m, POSITION_MAX)
     ),
@@ -551,7 +549,6 @@ _KIND_DECODERS: Final[Mapping[int, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Kind.SHUTDOWN: lambda op, _: ShutdownAnnounced(op.number, bool(op.unit)),
     Kind.SERVICES_STOPPED: lambda op, _: ServicesStopped(op.number),
     Kind.DISKS_FREE: lambda op, payload: DisksFree(op.number, op.unit, _unpack_numbers(payload)),
-    Kind.OLD_GUARD: lambda op, _: Continue(),  # only 1.13.0 sends it, and no table depends on its content
     Kind.FAILURES: lambda op, payload: FailuresCounted(op.unit, op.number, unpack_text(payload)),
     Kind.STRAYS: _unpack_strays,
     Kind.LEFTOVERS: _unpack_leftovers,

@@ -493,10 +493,7 @@ class TroubleCause(Enum):
     MAY_NOT_START = auto()
     """The node lacks something that the unit's start needs."""
     STARTS_AT_BOOT = auto()
-    """The node's next boot would start one of the unit's steps, or the unit has a hazard.
-
-    A hazard has no cause of its own, because release 1.13.0 would not take that for a finding.
-    """
+    """The node's next boot would start one of the unit's steps, or the unit has a hazard."""
     UNCHECKED = auto()
     """A start check has hung or crashed."""
 
@@ -586,7 +583,7 @@ class ReplicaReport(NamedTuple):
 
 
 class PositionReport(NamedTuple):
-    """The latest query of the sender's replica. It needs LEVEL_2_0_0, and table/positions.py reads it."""
+    """The latest query of the sender's replica. table/positions.py reads it."""
 
     ring: U64
     unit: U32

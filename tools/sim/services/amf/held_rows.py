@@ -3,8 +3,6 @@
 The only rows that may be lost are those that no replica had received, within the limit for staleness, of a
 primary that was lost or had failed. Redis chooses its successor by score, so it may also lose such rows if
 only another replica had received them. A row that is in a relay log counts as received.
-
-The checker does not apply while a node runs the previous release, whose decisions do lose such rows.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 A row that a replica has applied is never lost, as with semi-synchronous replication. Of the rows that only
 the primary has, those of LAG_MAX may be, and those that it has committed while its node had no quorum.
 
-This holds under the rules of the previous release too, as long as the replication itself has no fault.
+This holds as long as the replication itself has no fault.
 `held_rows.py` covers those faults.
 """
 

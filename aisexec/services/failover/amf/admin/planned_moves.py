@@ -6,7 +6,6 @@ from aisexec.config.types.cluster import Group
 from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.names import EntityRef, units_of
 from aisexec.services.failover.amf.table.forecast import plan_without
-from aisexec.services.failover.amf.table.previous_elections import too_few_electors
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.role_checks import takeover_doubt
 from aisexec.services.failover.amf.table.state import Table
@@ -32,8 +31,6 @@ def danger_of_leaving(table: Table, target: EntityRef) -> str:
     units = (cluster.units[number] for number in units_of(cluster, target))
     locked = {unit.group: unit.nodeid for unit in units if unit.nodeid in table.present}
     for group in cluster.groups:
-        if group.number in locked and (problem := too_few_electors(table, group, locked[group.number])):
-            return f"no replica of {group.label} would be promoted ({problem}); {_accept_outage(group)}"
         # Without a takeover check, only a mount that would make the start wait raises a doubt.
         if not any(takeover_doubt(table, cluster.units[number]) for number in group.units):
             continue

@@ -18,7 +18,6 @@ from aisexec.services.failover.amf.health.role_checks import NO_ROOM_TO_ELECT
 from aisexec.services.failover.amf.health.targets import expected_failure, reachable, takeover_problem
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.table.forecast import plan_without
-from aisexec.services.failover.amf.table.previous_elections import election_problem, elects_by_gtid
 from aisexec.services.failover.amf.table.records import ACTIVE, Plan
 from aisexec.services.failover.amf.table.role_checks import with_needed
 from aisexec.services.failover.amf.table.state import Table, has_single_active
@@ -135,11 +134,8 @@ def _without_target(view: View, own: Group, lost: Set[int], then: Plan) -> str:
         for unit in (table.cluster.units[number] for number in group.units):
             if unit.nodeid in lost:
                 continue
-            problem = takeover_problem(view, unit)
-            if problem == UNSCORED:
+            if takeover_problem(view, unit) == UNSCORED:
                 return f"unknown: the agent has not scored the replica of {group.label} on {unit.label}"
-            if not problem and elects_by_gtid(table, group) and not election_problem(table, group, lost):
-                return f"unknown: the agent would elect the next primary of {group.label}"
     for unit in (table.cluster.units[number] for number in own.units):
         if unit.nodeid not in lost and unit.nodeid in table.maintenance:
             return f"nobody: {unit.label} is in maintenance"

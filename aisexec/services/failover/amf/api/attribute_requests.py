@@ -9,7 +9,6 @@ returns, that replica will not be promoted, so the primary can continue alone.
 from __future__ import annotations
 
 from aisexec.services.base.service import Client, Context
-from aisexec.services.failover.amf.api.previous_elections import is_early_gtid
 from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.limits import ATTRIBUTE_BYTES_MAX
@@ -87,10 +86,6 @@ class AttributeRequests:
 
     def _write(self, client: Client, key: AttributeKey, value: str | None) -> None:
         is_own = key.nodeid == self._context.nodeid and not key.persistent
-        units = (runner.unit for runner in self._local.runners.values())
-        if is_own and value is not None and any(is_early_gtid(unit, key.name) for unit in units):
-            self._respond(client.id, CsError.OK)
-            return
         if is_own:
             self._own[key] = Attribute(value, self._context.wall_time)
         if self._reaches_all:

@@ -14,12 +14,9 @@ stops one of them.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from functools import cached_property
 
 from aisexec.config.types.cluster import Group
-from aisexec.config.types.disk_users import Disk, disk_users
-from aisexec.config.types.disks import may_be_disk
-from aisexec.services.base.messages import LEVEL_2_0_0
+from aisexec.config.types.disk_users import Disk
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.messages import DiskClaim, DiskClaims
@@ -40,29 +37,11 @@ class SharedDisks:
     def __init__(self, host: Host, status: NodeStatus, users: Mapping[Disk, Sequence[Group]]) -> None:
         self._reports = host.reports
         self._status = status
-        self._context = host.context
-        self._users = {disk: groups for disk, groups in users.items() if len(groups) > 1}
-        self._queues: dict[Disk, dict[int, Claimant]] = {disk: {} for disk in self._users}
+        self.users = {disk: groups for disk, groups in users.items() if len(groups) > 1}
+        """The disks that several services name. A claim refers to one by its position."""
+        self._queues: dict[Disk, dict[int, Claimant]] = {disk: {} for disk in self.users}
         """The claimants of each disk by node, in the order in which the nodes have last added a claim."""
         self._reported: set[int] = set()
-
-    @property
-    def users(self) -> Mapping[Disk, Sequence[Group]]:
-        """The disks that several services name. A claim refers to one by its position."""
-        is_current = not self._users or self._context.protocol_level >= LEVEL_2_0_0
-        return self._users if is_current else self._users_in_1_13
-
-    @cached_property
-    def _users_in_1_13(self) -> Mapping[Disk, Sequence[Group]]:
-        """Release 1.13.0 takes no copy of an agent for a disk, and so neither counts nor claims its disk."""
-        cluster = self._status.table.cluster
-        known = disk_users(cluster, lambda step: may_be_disk(step) and not step.is_agent_copy)
-        return {
-            disk: groups
-            for old, groups in known.items()
-            for disk in self._users
-            if len(groups) > 1 and disk.device == old.device and disk.hosts >= old.hosts
-        }
 
     def report(self, claims: Sequence[DiskClaim]) -> None:
         """Send this node's claims if they have changed."""

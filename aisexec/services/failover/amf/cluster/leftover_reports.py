@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Final
 
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.leftover_tracker import LeftoverTracker
 from aisexec.services.failover.amf.cluster.status import NodeStatus
@@ -208,9 +207,7 @@ class LeftoverReports:
         status = self._status
         waits = dict(self._tracker.held_groups)
         for unit, wait in self._local.neighbours.waits.items():
-            # 1.13.0 cannot decode the later reasons.
-            if wait.reason <= WaitReason.DEMOTION or self._context.protocol_level >= LEVEL_2_0_0:
-                waits[unit.config.group] = wait
+            waits[unit.config.group] = wait
         # An empty report is needed only to withdraw an earlier one.
         is_needed = waits or self._reports.sent(WaitReport) is not None
         if is_needed and status.synchronised and status.participates:

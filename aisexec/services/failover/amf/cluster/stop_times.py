@@ -38,12 +38,10 @@ from aisexec.config.types.cluster import Component, Unit
 from aisexec.config.types.stop_time import (
     Timeouts,
     agents_of,
-    node_stop_time,
     ordered_stop_time,
     systemd_units,
     unit_stop_time,
 )
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.base.programs import Ran
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.unit_types import UnitTypes
@@ -86,11 +84,6 @@ class StopTimes:
         """A cache for `_timeouts_on`: each node's announced checksum, and the result for it."""
         self._before_reload: dict[int, float] = {}
         """The stop times of the nodes that have missed a reload, and so still use an earlier amf.conf."""
-        self._with_old_times: set[int] = set()
-        """The nodes that have not been in a ring of level 2.0.0 since this one was beside release 1.13.0.
-
-        The level alone would not do, because it rises just when the last member with 1.13.0 is lost.
-        """
 
     def on_reload(self) -> None:
         """Discard the cached stop times, except those of absent nodes, which still use the old amf.conf."""
@@ -101,25 +94,10 @@ class StopTimes:
         self.is_read = False
 
     def on_new_ring(self) -> None:
-        """Forget the pre-reload stop times of the nodes that have rejoined with the current amf.conf.
-
-        Also follow the ring's protocol level.
-        """
+        """Forget the pre-reload stop times of the nodes that have rejoined with the current amf.conf."""
         for nodeid in self._before_reload.keys() & self._status.table.present:
             del self._before_reload[nodeid]
             self._of_nodes.pop(nodeid, None)
-        table = self._status.table
-        members = self._host.context.aisexec_members
-        if table.protocol_level >= LEVEL_2_0_0:
-            with_old_times = self._with_old_times - members
-        else:
-            with_old_times = self._with_old_times | members | table.nodes.keys()
-        if with_old_times != self._with_old_times:
-            self._with_old_times = with_old_times
-            self._of_nodes = {}
-            self._matched = {}
-            if self.is_read:
-                self._on_read()
 
     def read(self) -> None:
         """Read the metadata of the agents, and the types of the systemd units.
@@ -158,8 +136,8 @@ class StopTimes:
     def _timeout(self, agent: Component) -> float:
         return ocf.with_agent_timeouts(agent, self.metadata.get(agent.instantiate[0], "")).times.terminate
 
-    def _timeouts(self, nodeid: int) -> Timeouts:
-        return Timeouts(self._timeout, self._unit_types.without_processes, nodeid in self._with_old_times)
+    def _timeouts(self) -> Timeouts:
+        return Timeouts(self._timeout, self._unit_types.without_processes)
 
     def _timeouts_on(self, nodeid: int) -> Timeouts:
         """Return the timeouts that agree with a node's announced checksum, or else this node's timeouts.
@@ -172,7 +150,7 @@ class StopTimes:
             units = self._units_on(nodeid)
             tries = UNITS_COMPARED_MAX // len(units) if announced and units else 0
             sets = islice(self._unit_types.alternatives(systemd_units(units)), tries)
-            own = self._timeouts(nodeid)
+            own = self._timeouts()
             candidates = (own._replace(without_processes=one) for one in sets)
             found = next((one for one in candidates if self._digest(units, one) == announced), own)
             self._matched[nodeid] = announced, found
@@ -189,7 +167,7 @@ class StopTimes:
 
     def _configured(self, nodeid: int) -> float:
         """Return a node's stop time according to the current amf.conf."""
-        return node_stop_time(self._status.table.cluster, self._units_on(nodeid), self._timeouts(nodeid))
+        return ordered_stop_time(self._status.table.cluster, self._units_on(nodeid), self._timeouts())
 
     def of_own_node(self) -> float:
         """Return this node's stop time. Steps of an earlier amf.conf that still run stop in the new order."""
@@ -197,7 +175,7 @@ class StopTimes:
         local = self._local.neighbours.units.values()
         earlier = [replace(one.config, components=one.components) for one in local if one.runs_leftover]
         units = self._units_on(here) + earlier
-        ordered = ordered_stop_time(self._status.table.cluster, units, self._timeouts(here))
+        ordered = ordered_stop_time(self._status.table.cluster, units, self._timeouts())
         return max(ordered, self._configured(here))
 
     def digest(self, nodeid: int) -> int:

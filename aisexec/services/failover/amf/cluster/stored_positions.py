@@ -38,7 +38,6 @@ class StoredPositions:
         local = None if own is None else self._local.runners[own.number].unit
         if own is None or local is None or local.position.database is None:
             return
-        # This also runs beside a 1.13.0 member, because the departure of that member may cause the election.
         state = local.position.state
         if state is not None and (state.is_following or state.is_writable):
             self._set(followed_key(table, own), state.run)

@@ -7,9 +7,6 @@ fenced or is confirmed off. A watchdog does not count, because an idle node goes
 A node reports a disk as mounted before it starts the step. It goes ahead if no other node has the disk when
 that report is delivered, and otherwise withdraws it. The table is not involved.
 
-Beside a member of release 1.13.0, nothing is reported. A node then presumes that every node which it has seen
-active still has the required disks.
-
 Planned moves are refused or wait while another node has a foreign mount. With `unfenced_takeover` or without
 a quorum provider, the foreign mount of an absent node counts for only a minute.
 """
@@ -22,7 +19,6 @@ from itertools import combinations
 from aisexec.config.types.cluster import Component
 from aisexec.config.types.disk_questions import FoundDisk
 from aisexec.config.types.disks import may_be_disk
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.limits import REPORT_ENTRIES_MAX
@@ -72,11 +68,6 @@ class UnmanagedMounts:
         self._neighbours.unmanaged_wait = self.wait_for
         self._neighbours.has_own_disks = self.has_own_disks
 
-    @property
-    def _can_report(self) -> bool:
-        """False beside a member of release 1.13.0, which does not know the message."""
-        return self._status.table.protocol_level >= LEVEL_2_0_0
-
     def _others(self) -> Iterator[NodeDisk]:
         return (disk for disk in self.known if disk.nodeid != self._status.nodeid)
 
@@ -91,7 +82,7 @@ class UnmanagedMounts:
         if user.is_retired or disk in user.handed_over:  # the other nodes may no longer report their disks
             return True
         hosts = user.hosts
-        if self._can_report and not user.is_releasing:  # a member's report may yet show a local disk
+        if not user.is_releasing:  # a member's report may yet show a local disk
             hosts -= self._status.table.present - self._reported
         return any(self._may_share(nodeid, user.service, disk.uuid) for nodeid in hosts)
 
@@ -123,11 +114,7 @@ class UnmanagedMounts:
         return sorted(found)
 
     def _holders_for(self, user: DiskUser) -> list[NodeDisk]:
-        holders = self._holders(user.unit, user.service, (disk.uuid for disk in user.disks))
-        if self._can_report or user.is_single:
-            return holders
-        # No member could report an unmount, and waiting for all of them would stop one copy after the other.
-        return [disk for disk in holders if disk.nodeid not in self._status.table.present]
+        return self._holders(user.unit, user.service, (disk.uuid for disk in user.disks))
 
     def _unheard(self, user: DiskUser) -> list[int]:
         """Return the absent nodes that may have started a service since their last report, if any."""
@@ -176,7 +163,7 @@ class UnmanagedMounts:
             is_added = all(other.service != service or other.is_retired for other in self._disks.users)
             for disk in self._holders(unit, service, [""]):
                 is_absent = disk.nodeid not in self._status.table.present
-                is_handed_over = self._can_report and not disk.uuid
+                is_handed_over = not disk.uuid
                 if disk.is_foreign or (is_added and (is_absent or is_handed_over)):
                     return self._wait_behind(unit, disk)
         return None if user is None else self._wait_of(user)
@@ -196,11 +183,8 @@ class UnmanagedMounts:
             return Wait(WaitReason.DISK, here, "", "it is not yet known which disks it mounts")
         if self._starts.get(user) or (self._has_local_disks(user) and not self._holders_for(user)):
             return None
-        if wait := self._obstacle(user):
-            return wait
-        if self._can_report:
-            return Wait(WaitReason.DISK, here, "", "the members have yet to learn that it mounts its disk")
-        return None
+        unannounced = Wait(WaitReason.DISK, here, "", "the members have yet to learn that it mounts its disk")
+        return self._obstacle(user) or unannounced
 
     def _obstacle(self, user: DiskUser) -> Wait | None:
         name_of = self._ledger.fences.name_of
@@ -209,8 +193,7 @@ class UnmanagedMounts:
         for nodeid in self._unheard(user):
             detail = f"{name_of(nodeid)} may still have its disk mounted"
             return Wait(WaitReason.DISK, nodeid, user.unit.group.label, detail)
-        silent = (user.hosts & self._status.table.present) - self._reported if self._can_report else ()
-        for nodeid in sorted(silent):
+        for nodeid in sorted((user.hosts & self._status.table.present) - self._reported):
             return Wait(WaitReason.DISK, nodeid, "", f"{name_of(nodeid)} has not reported its disks")
         return None
 
@@ -218,8 +201,6 @@ class UnmanagedMounts:
         name = self._ledger.fences.name_of(disk.nodeid)
         if disk.nodeid not in self._status.table.present:
             detail = f"{name} may still have its disk mounted"
-        elif not self._can_report:
-            detail = f"{name} may still have its disk mounted, and cannot tell until all nodes are upgraded"
         elif disk.uuid:
             detail = f"{name} has mounted its file system {disk.uuid}"
         else:
@@ -233,7 +214,6 @@ class UnmanagedMounts:
         self._follow_lineage()
         if self.known or self._disks.users or self._neighbours.outlook.mounted:
             self._note_foreign_mounts()
-            self._presume_mounts()
             self._forget_nodes()
             self._follow_holders()
             self._update_claims()
@@ -275,18 +255,6 @@ class UnmanagedMounts:
         for nodeid, services in outlook.mounted.items():
             kept |= {NodeDisk(nodeid, service, "", True, True, True) for service in services}
         self.known = frozenset(kept)
-
-    def _presume_mounts(self) -> None:
-        """Without reports, presume that every node that has run a service still has its required disks."""
-        table = self._status.table
-        if self._can_report:
-            return
-        for user in self._disks.users:
-            if user.is_retired or not user.is_single:
-                continue
-            units = (table.cluster.units[number] for number in user.unit.group.units)
-            nodes = {unit.nodeid for unit in units if table.may_be_active(unit.number)} & user.hosts
-            self.known |= {NodeDisk(nodeid, user.service, "", True, True) for nodeid in nodes}
 
     def _forget_nodes(self) -> None:
         """Forget the mounts of the nodes that are off, and all about those that an operator has removed."""
@@ -331,7 +299,7 @@ class UnmanagedMounts:
                 continue
             if user.is_running:
                 held.add(user.service)
-            if user.is_running or any(not disk.stays or not self._can_report for disk in holders):
+            if user.is_running or any(not disk.stays for disk in holders):
                 self._cleared |= {(nodeid, user.service) for nodeid in user.hosts - present}
         if is_in_term and self._host.mode is Mode.RUN:
             self._held = held
@@ -348,7 +316,7 @@ class UnmanagedMounts:
         is_ready = not (self._disks.is_pending(user) or self._disks.stale_disk(user))
         # Without a term, another partition may be mounting the disk.
         has_term = self._ledger.decision.term is not None or not self._ledger.has_provider
-        return is_ready and has_term and self._can_report and self._obstacle(user) is None
+        return is_ready and has_term and self._obstacle(user) is None
 
     def _immovable(self) -> Set[str]:
         """Return the services whose next start on this node would wait, even after a planned stop."""
@@ -370,7 +338,7 @@ class UnmanagedMounts:
         self._disks.update()
         if not (self.known or self._disks.users or self._reported):
             return
-        if status.synchronised and status.participates and self._can_report and self._disks.is_examined:
+        if status.synchronised and status.participates and self._disks.is_examined:
             own = sorted(set(self._own_disks()), key=_mounted_first)
             absent = (disk for disk in self._others() if disk.nodeid not in status.table.present)
             disks = *own[:REPORT_ENTRIES_MAX], *sorted(absent, key=_mounted_first)[:REPORT_ENTRIES_MAX]

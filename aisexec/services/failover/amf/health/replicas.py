@@ -7,7 +7,6 @@ from typing import Final
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.health.following import following_problem, replica_cause
 from aisexec.services.failover.amf.messages import TroubleCause
-from aisexec.services.failover.amf.table.previous_elections import election_problem, elects_by_gtid
 from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.records import STANDBY
 from aisexec.services.failover.amf.table.replica_record import DataState
@@ -53,8 +52,6 @@ def replica_problem(table: Table, unit: Unit) -> str:
     if table.lacks_disk_for_promotion(unit):
         return NO_DISK
     is_unscored = is_standby(table, unit) and table.score(unit) is None
-    if is_unscored and elects_by_gtid(table, group) and table.has_primary(group):
-        return election_problem(table, group)  # this agent scores no replica beside a primary
     return UNSCORED if is_unscored else "its replica cannot be promoted yet"
 
 

@@ -6,15 +6,10 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from aisexec.config.types.cluster import Unit
-from aisexec.services.failover.amf.health.previous_elections import shown_gtid, why_no_election
 from aisexec.services.failover.amf.health.replicas import is_standby, promote, read_database_log
-from aisexec.services.failover.amf.health.service_facts import ServiceFacts, latest_time, list_units
+from aisexec.services.failover.amf.health.service_facts import ServiceFacts, latest_time
 from aisexec.services.failover.amf.health.targets import remedy
 from aisexec.services.failover.amf.health.view import Verdict
-from aisexec.services.failover.amf.table.previous_elections import (
-    elects_by_gtid,
-    replicas_ahead,
-)
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec_ipc.status.advice import NO_ADVICE, Advice, Condition, Fact
 from aisexec_ipc.status.health import NAMED_MAX, Health, abbreviate
@@ -61,29 +56,15 @@ def _describe_wait(service: ServiceFacts, current: list[Unit], usable: list[Unit
         f"Current: {_describe(service, current, last)}.",
         f"Scored: {_describe(service, scored, last) or 'none'}.",
     ]
-    missing = [unit for unit in service.units if not _is_usable(service, unit)]
-    is_final = False
-    if not elects_by_gtid(table, group):
-        # A stale replica could not be promoted with any score.
-        helpful = [unit for unit in missing if unit in current]
-    elif cause := why_no_election(table, usable, scored):
-        sentences.append(cause)
-        helpful, is_final = [], True
-    else:
-        helpful = missing
-        sentences += [f"The agent waits for the GTID of {list_units(missing)}."] * bool(missing)
-    advice = remedy(service.view, helpful)
+    # A stale replica could not be promoted with any score.
+    advice = remedy(service.view, [unit for unit in current if not _is_usable(service, unit)])
     if table.guards_replicas(group):
         sentences.append(RISK)
-        offered = sorted(usable, key=lambda unit: unit.nodeid != last)
-        # The current replicas may have lost data, so a stale one with a higher GTID is a choice too.
-        ahead = (unit for unit in replicas_ahead(table, group, offered[0]) if unit not in current)
-        offered += [unit for unit in ahead if _is_usable(service, unit)]
-        advice |= _force_promotion(service, offered)
+        advice |= _force_promotion(service, sorted(usable, key=lambda unit: unit.nodeid != last))
     else:
         advice |= Advice.of(read_database_log(usable[0]))  # `service promote` needs a single primary
     # Commands that wait for the service go on waiting for an agent that may merely be slow.
-    return Verdict(Health.FAILED, " ".join(sentences), advice, since=since, in_transition=not is_final)
+    return Verdict(Health.FAILED, " ".join(sentences), advice, since=since, in_transition=True)
 
 
 def _describe(service: ServiceFacts, units: Iterable[Unit], last_primary: int) -> str:
@@ -100,8 +81,6 @@ def _describe(service: ServiceFacts, units: Iterable[Unit], last_primary: int) -
             facts.append("not running")
         elif table.is_barred_by_agent(unit):
             facts.append("negative score")
-        elif gtid := shown_gtid(table, unit):
-            facts.append(gtid)
         parts.append(f"{unit.label} ({', '.join(facts)})" if facts else unit.label)
     return abbreviate(parts)
 

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from aisexec.config.types.cluster import Group
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.failover.amf.cluster.disks import MOUNT_ONCE
 from aisexec.services.failover.amf.health.nodes import end_maintenance
 from aisexec.services.failover.amf.health.targets import end_service_maintenance
@@ -72,8 +71,7 @@ def advice_for(view: View, group: Group, wait: Wait) -> Advice:
         is_mount = is_unmanaged or wait.reason is WaitReason.STUCK_STRAY  # not even a shutdown ends it
         return view.way_out(wait.nodeid) if is_mount else view.absences[wait.nodeid].advice
     if is_unmanaged:
-        remedy = "unmount the disk" if table.protocol_level >= LEVEL_2_0_0 else "upgrade aisexec"
-        return Advice.of(act(Act.REMOVE_CAUSE, name, subject=remedy))
+        return Advice.of(act(Act.REMOVE_CAUSE, name, subject="unmount the disk"))
     if wait.reason is WaitReason.DISK:
         users = (other for other in table.cluster.groups if other.label == wait.service)
         units = filter(None, (table.ties.units.get((other.number, wait.nodeid)) for other in users))

@@ -130,7 +130,7 @@ class Switchover:
 
     @property
     def saved(self) -> list[Any]:
-        """The state of an open switchover, in JSON's types. 1.13.0 reads and writes exactly these."""
+        """The state of an open switchover, in JSON's types. The previous release reads exactly these."""
         replaced = self._replaced and [*self._replaced[:2], sorted(self._replaced.current)]
         return [self.is_source, self.has_failed, int(self.attempt), replaced]
 

@@ -8,7 +8,7 @@
 This file knows what is mounted here, and unmounts the required disks. cluster/unmanaged_mounts.py tells the
 members, and decides which starts wait.
 
-A stop unmounts the required disks before the members learn of it, because a 1.13.0 member would not wait.
+A stop unmounts the required disks before the members learn of it.
 
 A starting daemon unmounts the required disks on a standby too. A busy or local disk stays mounted, and no
 process is killed. Two file systems count as the same if their UUIDs are equal, or if one is unknown.

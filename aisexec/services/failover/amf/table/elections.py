@@ -283,14 +283,17 @@ def may_become_primary(table: Table, unit: Unit) -> bool:
 def neutralise_scores(table: Table, group: Group) -> None:
     """Give all members' replicas one score, unless an operator has barred them with a negative one.
 
-    The agent then holds no election of its own, which it would otherwise try and log in each monitor.
+    The agent then holds no election of its own, which it would otherwise try and log in each monitor. The
+    GTIDs that it has published for one are withdrawn.
     """
     if not table.chooses_primary(group):
         return
     attributes = table.attributes
     for unit in (table.cluster.units[number] for number in group.units):
         assert unit.replica is not None
-        key = AttributeKey(unit.nodeid, SCORE_PREFIX + resource_name(unit.replica.name))
+        resource = resource_name(unit.replica.name)
+        attributes.withdraw(AttributeKey(unit.nodeid, f"{resource}-gtid"))
+        key = AttributeKey(unit.nodeid, SCORE_PREFIX + resource)
         score = attributes.value(key)
         if unit.nodeid not in table.present or parse_score(score or "") < 0:
             continue

@@ -7,7 +7,6 @@ rounds, and each report names the round in which its query began.
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.failover.amf.messages import PositionReport
 from aisexec.services.failover.amf.positions import REDIS, ServerState, database_of
 from aisexec.services.failover.amf.table.promotions import possible_primaries, promotions
@@ -17,9 +16,7 @@ from aisexec.services.failover.amf.table.state import Table
 def uses_positions(table: Table, group: Group) -> bool:
     """Return True if the replicas of a group report their positions, and the decisions depend on them."""
     replica = table.cluster.units[group.units[0]].replica if group.units else None
-    if replica is None or table.protocol_level < LEVEL_2_0_0:
-        return False
-    return database_of(replica) is not None and table.guards_replicas(group)
+    return replica is not None and database_of(replica) is not None and table.guards_replicas(group)
 
 
 def is_redis(unit: Unit) -> bool:

@@ -30,7 +30,6 @@ from aisexec.services.failover.amf.table.held_moves import held_target, note_hel
 from aisexec.services.failover.amf.table.last_position import by_backlog
 from aisexec.services.failover.amf.table.last_primary import by_last_primary
 from aisexec.services.failover.amf.table.placement import place
-from aisexec.services.failover.amf.table.previous_elections import by_agent_election
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Failback, Plan, swapped_roles
 from aisexec.services.failover.amf.table.role_checks import doubt_about_move, leader_problem
 from aisexec.services.failover.amf.table.state import Table
@@ -137,8 +136,7 @@ def _active_units(plan: Plan) -> set[int]:
 
 def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan) -> Decision:
     instances = [table.cluster.instances[number] for number in wanted_instances(table, group)]
-    choice = by_agent_election(table, group, Choice(units, before, table.scores(group)))
-    choice = by_election(table, group, choice)
+    choice = by_election(table, group, Choice(units, before, table.scores(group)))
     choice = by_state_disk(table, group, by_leader(table, group, choice))
     choice = by_last_primary(table, group, by_switchover(table, group, choice))
     choice = by_failures(table, by_fitness(table, group, choice))

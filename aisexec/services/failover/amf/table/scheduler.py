@@ -9,7 +9,6 @@ from __future__ import annotations
 from itertools import islice
 
 from aisexec.config.types.cluster import Group, Redundancy, Unit
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.failover.amf.limits import GROUPS_PER_MESSAGE
 from aisexec.services.failover.amf.names import EntityRef, units_of
 from aisexec.services.failover.amf.table.assignments import issue
@@ -24,7 +23,6 @@ from aisexec.services.failover.amf.table.elections import may_become_primary, ne
 from aisexec.services.failover.amf.table.fitness import shortfalls
 from aisexec.services.failover.amf.table.last_position import has_applied_all
 from aisexec.services.failover.amf.table.preferences import Move, Reason, apply_decision, decide
-from aisexec.services.failover.amf.table.previous_elections import correct_scores
 from aisexec.services.failover.amf.table.records import (
     ACTIVE,
     MOVED,
@@ -63,7 +61,6 @@ def _schedule_group(table: Table, group: Group) -> None:
         table.dirty_groups[group.number] = None
         return
     neutralise_scores(table, group)
-    correct_scores(table, group)
     go_back_if_stale(table, group)
     units = candidates(table, group)
     before = {number: table.plan[number] for number in group.instances}
@@ -78,7 +75,6 @@ def _schedule_group(table: Table, group: Group) -> None:
     for number in group.instances:
         table.plan[number] = plan.get(number, {})
         _issue_next(table, group, number, decision.move)
-    correct_scores(table, group)  # a primary may have been chosen just now
     if group.needs and is_active(group, table.assignments):
         # A dependency's plan decides whether the rest of the chain keeps running.
         table.dirty_groups.update(dict.fromkeys(table.ties.dependents.get(group.number, ())))
@@ -217,8 +213,7 @@ def _withdraw(table: Table, instance: int, unit: int, current: Assignment, plann
 
 
 def _handover_reason(table: Table, unit: Unit, instance: int) -> str:
-    is_stopped = table.admin_state(Entity.INSTANCE, instance) is not Admin.UNLOCKED
-    if is_stopped and table.protocol_level >= LEVEL_2_0_0:  # the members compare these texts
+    if table.admin_state(Entity.INSTANCE, instance) is not Admin.UNLOCKED:
         return STOPPED
     missing = table.missing_dependencies(table.cluster.groups[unit.group])
     reason = next(table.obstacles(unit), None) or next(shortfalls(table, unit), None)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
-from aisexec.services.base.messages import LEVEL_2_0_0, PROTOCOL_LEVEL
+from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.failover.amf.messages import (
     FIT,
     Fitness,
@@ -506,9 +506,7 @@ class Table:
     def chooses_primary(self, group: Group) -> bool:
         """Return True if elections.py chooses the group's primary, in place of the agent's scores."""
         replica = self.cluster.units[group.units[0]].replica if group.units else None
-        if replica is None or self.protocol_level < LEVEL_2_0_0:
-            return False
-        return replica.known_agent.elects_by_gtid and self.guards_replicas(group)
+        return replica is not None and replica.known_agent.elects_by_gtid and self.guards_replicas(group)
 
     def nodes_of(self, group: Group) -> frozenset[int]:
         """Return the nodes that host the units of a group."""

@@ -8,7 +8,6 @@ from aisexec.config.types.mount_units import MountKind
 from aisexec.config.types.resources import UNKNOWN_KEY
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.failover.amf.codec import (
-    check_kind,
     decode,
     decode_stamp,
     encode,
@@ -247,15 +246,6 @@ def test_role_in_a_switchover_is_sent(role, remembers):
     message = ReplicaReport(7, 2, (RecordStatus(3, 4, True, remembers, switchover=role),))
     data = encode(message, TIME, DIGEST)
     assert decode(Function.CONTINUE, data) == message
-
-
-def test_report_of_an_old_guard_from_the_previous_release_is_no_anomaly():
-    data = bytes.fromhex(
-        "08001700000000003c000000000000000100000000000000020000000000000008000000000000003900000000000000"
-        "000000000000000001000000"
-    )
-    check_kind(Function.CONTINUE, data)
-    assert decode(Function.CONTINUE, data) == Continue()
 
 
 def test_every_message_type_has_a_released_encoding():
