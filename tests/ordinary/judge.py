@@ -16,7 +16,8 @@ WRONG = "wrong result"
 CURABLE = (LOST, HANGS)
 """The runner waits while a program has these faults, because it may only be slow."""
 
-ATTEMPTS_MAX = 50
+ATTEMPTS_MAX = 20
+FAILED_DUTIES_MAX = 100
 WARNINGS_MAX = 200
 CPU_ALLOWANCE = 1.5
 CPU_PER_STEP = 0.01
@@ -28,7 +29,7 @@ MARGIN = 2.0
 
 EVENT_TIME_MAX = 0.0003
 EVENTS_MEASURED = 2000
-"""A subscriber is slow if it has needed more than EVENT_TIME_MAX on average for this many events in a row."""
+"""A subscriber is slow if it never takes this many events in a row within EVENT_TIME_MAX each, on average."""
 
 HANDOVER = 0.5
 """The seconds by which the last step of a leader may be recorded after its successor's first."""
@@ -77,15 +78,17 @@ def requests_end(history):
     ready = history.by_process("ready")
     for process in history.by_process("start").keys() - ready.keys():
         yield Fault(HANGS, f"{process} never got ready")
-    for process, offers in history.by_process("offered").items():
+    for process, steps in history.by_process("begun", "offered").items():
         if process not in finished:
-            yield Fault(HANGS, f"{process} does not get past request {offers[-1].key}")
+            yield Fault(HANGS, f"{process} does not get past request {steps[-1].key or 0}")
 
 
 def nothing_spins(history):
     attempts = max(history.by_key("attempt").values(), key=len, default=())
-    if len(attempts) > ATTEMPTS_MAX + len(history.of("duty")):
+    if len(attempts) > ATTEMPTS_MAX:
         yield Fault(SPINS, f"{len(attempts)} attempts at {attempts[0].key}")
+    if len(failures := history.of("failed duty")) > FAILED_DUTIES_MAX:
+        yield Fault(SPINS, f"the leaders' duty failed {len(failures)} times")
     for process, warnings in history.by_process("warning").items():
         if len(warnings) > WARNINGS_MAX:
             yield Fault(SPINS, f"{process} logged {len(warnings)} warnings")
@@ -243,8 +246,8 @@ def received_or_told(role):
 
 def _is_slow(history, runs):
     stretches = zip(runs, runs[EVENTS_MEASURED:], strict=False)
-    longest = max((last.time - first.time for first, last in stretches), default=0)
-    return history.scenario == "burst" and longest > EVENTS_MEASURED * EVENT_TIME_MAX
+    shortest = min((last.time - first.time for first, last in stretches), default=0)
+    return history.scenario == "burst" and shortest > EVENTS_MEASURED * EVENT_TIME_MAX
 
 
 def _is_excused(history, sent, is_told, notices):

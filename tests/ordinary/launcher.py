@@ -6,6 +6,7 @@ This script runs with the Python of the library under test, so it imports nothin
 libais once and forks each process, because a hundred imports would take longer than a scenario.
 """
 
+import contextlib
 import ctypes
 import gc
 import importlib
@@ -30,6 +31,7 @@ MODULES_WITH_WAITS = ("libais.limits", "libais.msg._held")
 PRELOADED = ("asyncio", "concurrent.futures.thread", "libais.connection", "libais.cmap", "libais.evs")
 RESTART_PAUSE = 1.0
 POLL = 0.1
+TIMED_NICENESS = -10
 PR_SET_PDEATHSIG = 1
 
 sys.path.insert(0, str(Path(__file__).with_name("programs")))
@@ -105,6 +107,14 @@ def on_thread_error(failure):
     threading.__excepthook__(failure)
 
 
+def raise_priority():
+    """Keep other work on the machine from slowing this process, if it has the privilege."""
+    os.setsid()  # The scheduler may weigh sessions before it weighs their processes.
+    with contextlib.suppress(OSError):
+        os.nice(TIMED_NICENESS)
+        Path("/proc/self/autogroup").write_text(str(TIMED_NICENESS))
+
+
 def run(process):
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     os.chdir(process["directory"])
@@ -112,7 +122,8 @@ def run(process):
     output = os.open(f"{os.environ['ORDINARY_PROCESS']}.log", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
     os.dup2(output, sys.stdout.fileno())
     os.dup2(output, sys.stderr.fileno())
-    libc.nice(process["niceness"])  # Without the privilege, the priority stays as it is.
+    if process["is_timed"]:
+        raise_priority()
     world.enter()
     if process["executable"]:
         os.execv(process["executable"], [process["executable"], process["role"]])

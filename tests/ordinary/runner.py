@@ -30,10 +30,12 @@ PATIENCE = 18.0
 """A program that makes no progress for this many seconds is judged as it is. The shortened wait of a job in
 its third delivery is 16 s."""
 
+BURST_PATIENCE = 3.0
+"""The next timed burst begins when the earlier programs have made no progress for this many seconds."""
+
 SETTLING_MAX = 90.0
 READY_TIMEOUT = 40.0
 POLL = 0.5
-TIMED_NICENESS = -15
 
 RIGHT = "right"
 WRONG = "WRONG"
@@ -43,6 +45,11 @@ NOT_AVAILABLE = "not available"
 class Verdict(NamedTuple):
     word: str
     faults: tuple[judge.Fault, ...] = ()
+
+
+class Progress(NamedTuple):
+    faults: list[judge.Fault]
+    since: float
 
 
 def play(
@@ -69,6 +76,7 @@ class Run:
         self.library = library
         self.directory = directory
         self.outages = []
+        self._progress = {}
         self._histories = {name: History(scenario, self.outages) for name in names}
         for name in names:
             (directory / name).mkdir()
@@ -84,6 +92,7 @@ class Run:
         SCENARIOS[self.scenario](self)
         self.settle(self.names, PATIENCE)
         time.sleep(CALM)  # A needless repetition comes after the last result.
+        self.settle(self.names, PATIENCE)
         for launcher in launchers:
             launcher.terminate()
         for launcher in launchers:
@@ -123,7 +132,7 @@ class Run:
             "role": role,
             "executable": self.library.executable(name, self.directory),
             "directory": str(self.directory / name),
-            "niceness": TIMED_NICENESS if is_burst and program.is_timed else 0,
+            "is_timed": is_burst and program.is_timed,
             "environment": {
                 "ORDINARY_PROCESS": f"{role}@{nodeid}",
                 "ORDINARY_SCENARIO": self.scenario,
@@ -162,16 +171,19 @@ class Run:
 
     def settle(self, names, patience):
         """Wait until each program has finished its work, or has made no progress for `patience` seconds."""
-        began = time.monotonic()
-        progress = dict.fromkeys(names, (None, began))
-        while progress and time.monotonic() < began + SETTLING_MAX:
+        end = time.monotonic() + SETTLING_MAX
+        while names and time.monotonic() < end:
             time.sleep(POLL)
-            for name, (before, since) in list(progress.items()):
-                faults = [fault for fault in self._faults(name) if fault.kind in judge.CURABLE]
-                if faults != before:
-                    progress[name] = (faults, time.monotonic())
-                elif not faults or time.monotonic() > since + patience:
-                    del progress[name]
+            names = [name for name in names if not self._is_settled(name, patience)]
+
+    def _is_settled(self, name, patience):
+        faults = self._faults(name)
+        # The reasons contain counts, so they change while a program makes progress.
+        if name not in self._progress or self._progress[name].faults != faults:
+            self._progress[name] = Progress(faults, time.monotonic())
+        if not faults or any(fault.kind not in judge.CURABLE for fault in faults):
+            return True
+        return time.monotonic() > self._progress[name].since + patience
 
     def wait_serving(self, nodeid):
         """Wait until the node is in the ring, and has synchronised its services."""
@@ -191,7 +203,7 @@ def burst(run):
     for names in (others, *([name] for name in timed)):
         run.go(names)
         run.stop(names)
-        run.settle(names, CALM)
+        run.settle(names, BURST_PATIENCE)
 
 
 def dependency(run):

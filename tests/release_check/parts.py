@@ -66,6 +66,7 @@ def parts_for(commit):
     seed = 2 * int(commit[:7], 16)
     return {
         "slow-tests": _slow_tests(),
+        "ordinary": Part(_module("tests.ordinary", "--against=previous", f"--logs={PLACE / 'ordinary'}")),
         "builds": _drop_in(["test_builds.py"], needs=()),
         "images": Part(_module("tests.release_check.prepare", "images")),
         "package": Part(_module("tests.release_check.prepare", "package")),

@@ -10,7 +10,7 @@ from libais import sam
 def importer():
     handle = sam.Handle(5.0, sam.RecoveryPolicy.RESTART)
     handle.register()
-    world.ready()
+    world.begin()
     handle.start()
     for number in range(int(handle.data_restore() or b"0"), 20):
         time.sleep(0.25)

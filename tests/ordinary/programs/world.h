@@ -69,6 +69,7 @@ static inline long next_request(void)
     } else {
         char name[64];
 
+        record("begun", 0, "");
         ready();
         while (elapsed() < 0)
             usleep(PACE_US);

@@ -66,6 +66,7 @@ def _elapsed():
 
 def _requests():
     """Yield the number of each request, and None for each pause."""
+    record("begun")
     ready()
     while _elapsed() < 0:
         yield None
@@ -100,6 +101,14 @@ async def arequests():
             await asyncio.sleep(PACE)
         else:
             yield number
+
+
+def begin():
+    """Wait for the customers, in a process that takes no requests. It must call `finished` in the end."""
+    record("begun")
+    ready()
+    while _elapsed() < 0:
+        time.sleep(PACE)
 
 
 def finished():
@@ -162,8 +171,8 @@ def look_up():
 
 def duty(term):
     """Do a leader's periodic work in the database. `term` is the leadership's fencing token."""
-    record("attempt", f"the duty of {_process}")
     if _is_down():
+        record("failed duty", term)
         raise DatabaseError("the database refuses connections")
     record("duty", term)
     time.sleep(PACE)
