@@ -42,6 +42,7 @@ PROGRAMS = {
     "logging_worker": Program(QUEUE, JOBS),
     "rejecting_worker": Program(QUEUE, JOBS),
     "thread_pool_worker": Program(QUEUE, JOBS),
+    "busy_pool_worker": Program({"shop": (1,), "worker": (3,)}, JOBS, burst=12, count=12),
     "process_pool_worker": Program(QUEUE, JOBS),
     "task_worker": Program({"shop": (1, 2), "worker": (2, 3)}, JOBS),
     "batch_worker": Program(QUEUE, JOBS, burst=300),
@@ -77,6 +78,7 @@ PROGRAMS = {
     "expiring_sessions": Program(
         {"login": (1, 3), "logout": (1, 3)}, (judge.all_done, judge.not_before(6), judge.not_after(6))
     ),
+    "heartbeat_key": Program({"server": (1, 3), "monitor": (1,)}, (judge.no_false_alarm,)),
     "service_registry": Program(
         {"server": (1, 2, 3), "balancer": (1,)}, (judge.shows("balancer", ALL_NODES),)
     ),

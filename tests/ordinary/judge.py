@@ -5,6 +5,7 @@
 
 import itertools
 import json
+import math
 from typing import NamedTuple
 
 LOST = "loses"
@@ -212,6 +213,16 @@ def not_after(seconds):
             yield Fault(WRONG, f"a key for {seconds} s lasted {max(lives):.1f} s beside the store's pauses")
 
     return check
+
+
+def no_false_alarm(history):
+    """A server's heartbeat expires only after its own node's outage, or after the server has finished."""
+    finished = {fact.node: fact.time for fact in history.of("finished")}
+    for alarm in history.of("expired"):
+        node = int(alarm.key)
+        was_away = any(outage.node == node and outage.begin <= alarm.time for outage in history.outages)
+        if not was_away and alarm.time < finished.get(node, math.inf):
+            yield Fault(WRONG, f"the heartbeat of node {node} expired while its server was refreshing it")
 
 
 # Messages for every process of a role.

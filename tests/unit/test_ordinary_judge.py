@@ -185,6 +185,14 @@ def test_pause_of_the_store_may_prolong_a_key():
     assert kinds(facts, [judge.not_after(6)]) == []
 
 
+@pytest.mark.parametrize(
+    ("node", "at", "expected"),
+    [(2, DURING, []), (2, BEFORE, [WRONG]), (1, DURING, [WRONG]), (1, AFTER + 3, [])],
+)
+def test_heartbeat_expires_only_when_its_server_is_away(node, at, expected):
+    assert kinds([Fact(at, "monitor@3", "expired", str(node))], [judge.no_false_alarm], "cut") == expected
+
+
 def test_leaders_must_not_overlap_and_one_must_remain():
     old = Fact(BEFORE, "candidate@2", "duty", "9")
     new = Fact(DURING, "candidate@3", "duty", "10")
