@@ -150,27 +150,37 @@ def done_once(history):
     needless = [
         key
         for key, runs in history.by_key("done").items()
-        if not all(_may_repeat(history, run, offers.get(key, ())) for run in runs[:-1])
+        if not all(_may_repeat(history, *pair, offers.get(key, ())) for pair in itertools.pairwise(runs))
     ]
     if needless:
         yield Fault(TWICE, f"{len(needless)} requests were done again without need, such as {needless[0]}")
 
 
-def _may_repeat(history, run, offers):
-    attempts = [fact for fact in history.of("attempt") if fact.key == run.key and fact.process == run.process]
-    began = max((fact.time for fact in attempts if fact.time <= run.time), default=run.time)
+def _may_repeat(history, run, repetition, offers):
     errors = [fact for fact in history.of("error") if fact.process == run.process]
-    if any(began <= error.time <= run.time + MARGIN for error in errors):
+    if any(_began(history, run) <= error.time <= run.time + MARGIN for error in errors):
         return True
     for outage in history.outages:
-        if outage.node == run.node and began <= outage.end + MARGIN and run.time >= outage.begin - MARGIN:
+        if _is_interrupted(history, run, outage):
+            return True
+        # A worker that has lost its job keeps working, and can finish after the job's next worker.
+        if run.time >= outage.begin and _is_interrupted(history, repetition, outage):
             return True
         # A partition can undo an acknowledgement, or repeat a put, that was in flight on any node.
-        if history.scenario == "cut" and any(
-            abs(fact.time - outage.begin) < MARGIN for fact in (run, *offers)
-        ):
+        is_in_flight = any(abs(fact.time - outage.begin) < MARGIN for fact in (run, *offers))
+        if history.scenario == "cut" and is_in_flight:
             return True
     return False
+
+
+def _is_interrupted(history, run, outage):
+    overlaps = _began(history, run) <= outage.end + MARGIN and run.time >= outage.begin - MARGIN
+    return outage.node == run.node and overlaps
+
+
+def _began(history, run):
+    attempts = [fact for fact in history.of("attempt") if fact.key == run.key and fact.process == run.process]
+    return max((fact.time for fact in attempts if fact.time <= run.time), default=run.time)
 
 
 def no_dead_letters(*scenarios):

@@ -69,6 +69,12 @@ def test_job_runs_again_only_after_an_outage(scenario, by, at, expected):
     assert kinds(facts, JOBS, scenario) == expected
 
 
+@pytest.mark.parametrize(("first", "expected"), [(DURING, []), (BEFORE, [TWICE])])
+def test_worker_that_has_lost_its_job_may_finish_last(first, expected):
+    facts = request("1") + done("1", by="worker@3", at=first) + done("1", by="worker@2", at=OUTAGE.end)
+    assert kinds(facts, JOBS, "restart") == expected
+
+
 def test_job_may_run_again_if_its_worker_failed_before_the_acknowledgement():
     error = Fact(BEFORE + 0.1, "worker@2", "error", "DatabaseError")
     assert kinds([*request("1"), *done("1"), error, *done("1", at=AFTER)], JOBS) == []
