@@ -9,11 +9,10 @@ process.  If the WAIT's connection closes, the lock request is cancelled.
 
 Three forms save calls, and none changes the messages between nodes:
 
-* A name may follow LOCK or LOCK_ASYNC. Unless that resource is open, the daemon opens it first. An older
-  daemon answers BAD_HANDLE.
+* A name may follow LOCK or LOCK_ASYNC. Unless that resource is open, the daemon opens it first.
 * BATCH has up to 256 LOCK_ASYNC, UNLOCK and RESOURCE_CLOSE requests. The daemon runs them in order, and
-  answers with the error of each. An older daemon answers INVALID_PARAM. The Python library uses it while
-  three or more lock requests overlap, and for closing unused names.
+  answers with the error of each. The Python library uses it while three or more lock requests overlap, and
+  for closing unused names.
 * A name after the `Listing` of a list request asks for that resource's first holder alone, as `who_leads`
   does.
 
@@ -58,8 +57,7 @@ class LckRequest(IntEnum):
     BATCH = 12
     """A header, followed by whole LOCK_ASYNC, UNLOCK and RESOURCE_CLOSE requests, which run in order.
 
-    The response is a header, followed by one byte for each request: the error of its own response.  A daemon
-    of 1.13.0 answers INVALID_PARAM.
+    The response is a header, followed by one byte for each request: the error of its own response.
     """
 
 
@@ -153,7 +151,7 @@ class LckLockRequest(NamedTuple):
     WAITED_FOR.  `timeout` is in nanoseconds.
 
     The resource's name may follow.  Unless `resource` is open, the daemon then opens it, and creates it if
-    necessary.  A request that it refuses at once opens nothing.  A daemon of 1.13.0 ignores the name.
+    necessary.  A request that it refuses at once opens nothing.
     """
 
     id: WideI32

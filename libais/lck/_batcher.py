@@ -66,16 +66,14 @@ class Batcher:
         self._newest = self._before = 0, -math.inf
         """The id and the time of the handle's newest lock request, and of the one before it."""
         self._crowded_until = -math.inf
-        self.is_daemon_old = False
-        """True for a daemon of 1.13.0, which knows neither batches nor names in lock requests."""
 
     # --- for the callers -----------------------------------------------------------------------
 
     @property
     def is_usable(self) -> bool:
-        """True if the daemon takes batches, and this process can run their thread."""
+        """True if the connection is open, and this process can run the thread."""
         connection = self._connection
-        if self.is_daemon_old or connection.closed or type(connection.waiter) is not ThreadWaiter:
+        if connection.closed or type(connection.waiter) is not ThreadWaiter:
             return False
         return threading.main_thread().is_alive() and not (are_threads_greenlets() or is_thread_harmful())
 
@@ -159,9 +157,7 @@ class Batcher:
             response = self._connection.call(pack_batch([*map(close_request, closed), *requests]))
         except IpcError:
             return refused
-        if (error := RESPONSE_HEADER.unpack(response).error) != CsError.OK:
-            if error == CsError.INVALID_PARAM:
-                self.is_daemon_old = True
+        if RESPONSE_HEADER.unpack(response).error != CsError.OK:
             return refused
         for number in closed:
             self._idle.retired.pop(number, None)

@@ -8,10 +8,10 @@ These functions take the handle as an argument.  A reference to it would keep a 
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from aisexec_ipc.client import TOO_OLD
 from aisexec_ipc.layouts.lck import (
     BATCH_MAX,
     LCK_OPEN_REQUEST,
@@ -22,7 +22,14 @@ from aisexec_ipc.layouts.lck import (
 )
 from aisexec_ipc.layouts.sa import NAME_MAX
 from libais._common.sa_types import decode, packed_name
-from libais.errors import AccessError, BadHandleError, CsException, InvalidParamError, NoResourcesError
+from libais.errors import (
+    AccessError,
+    BadHandleError,
+    CsException,
+    InvalidParamError,
+    NoResourcesError,
+    VersionError,
+)
 from libais.lck._codec import close_request
 from libais.lck._locks import Lock
 
@@ -41,8 +48,6 @@ def assign_resource(handle: Handle, lock: Lock) -> bytes | None:
     """
     if not lock._resource and handle._idle.lend(lock):
         return b""
-    if handle._batcher.is_daemon_old:
-        return b"" if lock._resource else None
     if not 0 < len(lock.name) <= NAME_MAX:
         return None
     lock._resource = lock._resource or next(handle._numbers)
@@ -61,8 +66,6 @@ def with_resource(handle: Handle, lock: Lock, send: Callable[[bytes], T]) -> T:
         except BadHandleError:
             if handle.closed:
                 raise
-            if name:
-                handle._batcher.is_daemon_old = True
         except NoResourcesError:
             if not name:
                 raise
@@ -122,10 +125,14 @@ def _open(handle: Handle, lock: Lock) -> None:
 
 def _close(handle: Handle, numbers: list[int]) -> None:
     requests = list(map(close_request, numbers))
-    if len(requests) > 1 and not handle._batcher.is_daemon_old:
-        with contextlib.suppress(InvalidParamError, AccessError):  # single requests outlast a user's right
+    if len(requests) > 1:
+        try:
             handle._request(CLOSE_CALL, pack_batch(requests))
             return
+        except AccessError:
+            pass  # single requests outlast a user's right
+        except InvalidParamError:
+            raise VersionError(CLOSE_CALL, advice=TOO_OLD) from None
     for request in requests:
         try:
             handle._request(CLOSE_CALL, request)

@@ -6,7 +6,7 @@ import pytest
 
 from tests.harness.config_file import Settings
 from tests.harness.released import released
-from tests.harness.shared.cluster.lck import PROVIDER, connect
+from tests.harness.shared.cluster.lck import PROVIDER, connect, wait_for
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(180), pytest.mark.executed]
 
@@ -48,7 +48,8 @@ def test_takeover_gets_a_higher_token_than_all_unheard_grants(new_cluster):
 def test_members_agree_on_the_tokens_beside_the_previous_release(new_cluster, older):
     cluster = restarted_pair(new_cluster, older)
     tokens = [token(cluster[nodeid]) for nodeid in (1, 2, 1, 2)]
-    assert tokens == list(range(tokens[0], tokens[0] + 4000, 1000))
+    with connect(cluster[1]) as one, connect(cluster[2]) as two, one.exclusive("c", TIMEOUT) as lock:
+        wait_for(lambda: [taken.number for taken in two.taken()] == [lock.number])
     cluster[older].stop()
     cluster.wait_formed([3 - older])
     tokens.append(token(cluster[3 - older], 100))

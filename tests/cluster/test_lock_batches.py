@@ -131,7 +131,6 @@ def test_name_of_a_refused_request_can_be_locked_later(handle, kind):
     is_busy = False
     handle.exclusive("busy 0", 0).release()  # alone
     assert_all_granted(run(kind, handle, new_names("busy", 2)))
-    assert not handle._batcher.is_daemon_old
 
 
 @pytest.mark.parametrize("kind", KINDS)

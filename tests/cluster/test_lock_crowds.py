@@ -1,16 +1,15 @@
 """Overlapping threads and tasks take locks from a daemon of the previous release, and during partitions."""
 
-import math
 import subprocess
 import sys
 
 import pytest
 
-from aisexec_ipc.layouts.lck import LckRequest
+from libais.errors import VersionError
 from tests.harness.config_file import Settings
-from tests.harness.released import released
+from tests.harness.released import REFUSED, released
 from tests.harness.shared.cluster.lck import PROVIDER, connect
-from tests.harness.shared.cluster.lock_crowds import KINDS, TIMEOUT, Tap, assert_all_granted, new_names, run
+from tests.harness.shared.cluster.lock_crowds import KINDS, TIMEOUT, assert_all_granted, new_names, run
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
@@ -69,14 +68,19 @@ def test_daemon_of_the_previous_release_serves_overlapping_callers(new_cluster):
     cluster = new_cluster("a", Settings(checkout=released()))
     cluster.start()
     for kind in KINDS:
-        for crowded_until in math.inf, 0.0:  # a batch, or a lone request, is the first to be refused
-            with connect(cluster[1]) as handle:
-                handle._batcher._crowded_until = crowded_until
-                tap = Tap(handle._connection)
-                assert_all_granted(run(kind, handle, new_names(kind, 150)))
-                refused = tap.count(LckRequest.BATCH)
-                assert_all_granted(run(kind, handle, new_names("later", 20)))
-                assert tap.count(LckRequest.BATCH) == refused
+        with connect(cluster[1]) as handle:
+            assert_all_granted(run(kind, handle, new_names(kind, 1500)))
+
+
+def test_daemon_of_a_refused_release_gives_a_clear_error(new_cluster):
+    def lock_many_names():
+        for name, timeout in new_names("name", 200):
+            handle.exclusive(name, timeout).release()
+
+    cluster = new_cluster("a", Settings(checkout=released(REFUSED)))
+    cluster.start()
+    with connect(cluster[1]) as handle, pytest.raises(VersionError, match="Upgrade it"):
+        lock_many_names()
 
 
 @pytest.mark.tier("all")

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from itertools import pairwise
-
 import pytest
 
 from aisexec.services.data.lck.numbers import TokenClock
@@ -55,15 +53,15 @@ def test_token_increases_after_a_restart(restarted, cut):
 
 
 @pytest.mark.parametrize("previous", [1, 2])
-def test_members_agree_on_the_tokens_beside_the_previous_release(previous):
+@pytest.mark.parametrize("end", ["12 lck.unlock 1 11", "12 unplug 1"])
+def test_members_agree_on_the_tokens_beside_the_previous_release(previous, end):
     """The checkers compare the members' tables."""
-    steps = TAKEOVER.replace("12 unplug 1", "12 lck.unlock 1 11")
+    steps = TAKEOVER.replace("12 unplug 1", end)
     numbers = tokens(f"0 release {previous} previous\n{START}2 restart 2 0.1\n{steps}")
-    assert [later - earlier for earlier, later in pairwise(numbers)] == [1000] * 3
+    assert numbers == sorted(set(numbers))
 
 
 def test_clock_runs_at_half_speed_until_the_wall_clock_has_caught_up():
     clock = TokenClock()
-    clock.is_shared = True
     clock.advance(700, 100_000)
     assert [clock.read(time * 1000) for time in (100, 102, 1300, 1400)] == [700, 701, 1300, 1400]

@@ -1,4 +1,4 @@
-"""The lock merge in one step. The merge in slices must compute the same table, as 1.13.0's does."""
+"""The lock merge in one step. The merge in slices must compute the same table."""
 
 from __future__ import annotations
 

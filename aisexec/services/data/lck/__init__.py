@@ -24,10 +24,10 @@ Failover of a lock
 Merging
 -------
 
-In the state exchange, each member announces the highest fencing token that may be in use. If all members have
-LEVEL_2_0_0, each first sends `Horizon`, and all keep the highest value. Every member builds the merged table
-in slices (merge.py has the rules), and then sends its barrier. The last barrier installs that table, so an
-aborted synchronisation leaves the old one.
+In the state exchange, each member announces the highest fencing token that may be in use. Each first sends
+`Horizon`, and all keep the highest value. Every member builds the merged table in slices (merge.py has the
+rules), and then sends its barrier. The last barrier installs that table, so an aborted synchronisation leaves
+the old one.
 
 If the merge drops a waiting request, or grants it from another partition's table, its node requests the lock
 again, because the old grant's token may be lower than that of a holder in between.

@@ -31,7 +31,7 @@ from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.exchange import STATE_HEAD, Exchange, Origin, State
 from aisexec.services.base.exit import ExitWait, Reason, Stage
 from aisexec.services.base.lease import Lease
-from aisexec.services.base.messages import LEVEL_2_0_0, exec_id
+from aisexec.services.base.messages import exec_id
 from aisexec.services.base.serials import MICROSECOND, Key
 from aisexec.services.base.service import Client, Context, Message, Request, Service
 from aisexec.services.base.slices import Job
@@ -504,8 +504,6 @@ class Lck(Service):
     def _send_horizon(self) -> bool:
         """Send this node's horizon once in each ring. Return False if the send queue is full."""
         context, unseen = self.context, self._unseen_grants
-        if context.protocol_level < LEVEL_2_0_0:
-            return True
         if not self._has_sent_horizon:
             horizon = self.table.clock.horizon_for(self.table.token_bound(unseen), unseen, context.wall_time)
             self._has_sent_horizon = context.multicast([codec.encode(Horizon(context.wall_time, horizon))])
@@ -589,10 +587,9 @@ class Lck(Service):
         table.reported = {} if self._ledger.all_report(table.present) else None
         table.number, self._quorate_ring = self._exchange.latest, self._exchange.quorate_ring
         self._unseen_grants = 0
-        quorum, clock = self.context.options.quorum, table.clock
-        clock.is_shared = self.context.protocol_level >= LEVEL_2_0_0
+        quorum = self.context.options.quorum
         is_pair = quorum.two_node or quorum.device is not None
-        clock.is_alone = clock.is_shared and is_pair and len(table.present) == 1
+        table.clock.is_alone = is_pair and len(table.present) == 1
         self.context.newest_quorum.observe(self._quorate_ring)
         self._origin = Origin(self._ring_seq, 0)
         self._lost, self._expiring = self.table.nodes_with_opens() - table.present, set()

@@ -134,7 +134,7 @@ class Holdings(NamedTuple):
 
 
 class Horizon(NamedTuple):
-    """Precedes the sender's announcement in the state exchange; see TokenClock. It needs LEVEL_2_0_0."""
+    """Precedes the sender's announcement in the state exchange; see TokenClock."""
 
     time: int
     horizon: int

@@ -4,9 +4,8 @@ A token is the larger of the previous token plus one and the `TokenClock` at the
 reserves 1,000 tokens for relocks.py. Each node also reserves tokens on disk, ten minutes ahead.
 
 Before the *horizon*, the clock shows the mean of the time and the horizon. Restarts and grants move the
-horizon, and below LEVEL_2_0_0 it is ignored. A lone node with `two_node` or a quorum device cannot tell its
-peer of a new horizon. Its grants therefore do not move it, and reserve no further tokens while they are ahead
-of the clock.
+horizon. A lone node with `two_node` or a quorum device cannot tell its peer of a new horizon. Its grants
+therefore do not move it, and reserve no further tokens while they are ahead of the clock.
 
 Tokens are strictly increasing wherever each quorum shares an aisexec node, with its disk, with the quorum
 before it. No algorithm can promise that with `two_node` or a quorum device. Suppose that node 1 grants while
@@ -50,15 +49,13 @@ class TokenClock:
     time orders the tokens of two nodes that cannot hear each other.
     """
 
-    __slots__ = ("horizon", "is_alone", "is_shared")
+    __slots__ = ("horizon", "is_alone")
 
     def __init__(self) -> None:
         self.horizon = 0
         """The time at which the wall clock catches up, in microseconds since 1970. It never decreases."""
-        self.is_shared = False
-        """True if all members have the same horizon. Beside a 1.13.0 member, only the wall clock counts."""
         self.is_alone = False
-        """True in a ring of one node from which an absent node could take over. Implies `is_shared`.
+        """True in a ring of one node from which an absent node could take over.
 
         That node would not learn of a later horizon, so the tokens must not outrun this clock.
         """
@@ -66,7 +63,7 @@ class TokenClock:
     def read(self, time: int) -> int:
         """Return the lowest token for a grant at `time`, in nanoseconds since 1970."""
         now = time // MICROSECOND
-        return (now + self.horizon) // 2 if now < self.horizon and self.is_shared else now
+        return (now + self.horizon) // 2 if now < self.horizon else now
 
     def advance(self, number: int, time: int) -> None:
         """Make the clock show at least `number` at `time`."""

@@ -63,7 +63,7 @@ def _follows_restart(history: History, one: Grant) -> bool:
 def _share_token_clock(history: History, one: Grant, later: Grant) -> bool:
     """Return True if the daemons of the two grants form a pair, and have synchronised in the same ring."""
     tenures, daemons = index(history).tenures, (one.program.incarnation, later.program.incarnation)
-    if len({nodeid for nodeid, _ in tenures}) != 2 or history.previous_release.intersection(daemons):
+    if len({nodeid for nodeid, _ in tenures}) != 2:
         return False
     first, second = (
         {stay.ring for stay in tenures[daemon] if (stay.synchronised_at or inf) <= later.since}

@@ -17,7 +17,7 @@ MILLISECOND = 1000 * MICROSECOND
 def table_of(nodeid: int, time: int, *, is_alone: bool) -> Table:
     table = Table()
     table.present = frozenset({1, 2})
-    table.clock.is_shared, table.clock.is_alone = True, is_alone
+    table.clock.is_alone = is_alone
     table.open(b"r", Key(nodeid, 0), create=True)
     table.set_granting(time, allowed=True)
     return table
