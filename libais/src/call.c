@@ -133,8 +133,8 @@ static SaAisErrorT await_ticket(struct ais_connection *c, unsigned ticket, SaTim
     }
 }
 
-SaAisErrorT ais_call_limited(struct ais_connection *c, const struct iovec *parts, int count,
-                             enum ais_limit limit, SaTimeT timeout, const void **response, size_t *size)
+static SaAisErrorT begin(struct ais_connection *c, const struct iovec *parts, int count, enum ais_limit limit,
+                         SaTimeT timeout, int (*is_refused)(void), const void **response, size_t *size)
 {
     SaTimeT deadline = ais_deadline(timeout);
     SaAisErrorT result = ais_usable(c);
@@ -153,6 +153,8 @@ SaAisErrorT ais_call_limited(struct ais_connection *c, const struct iovec *parts
         if (result == SA_AIS_OK)
             drop_response(c);
     }
+    if (result == SA_AIS_OK && is_refused != NULL && is_refused())
+        result = SA_AIS_ERR_FAILED_OPERATION;
     if (result == SA_AIS_OK)
         result = post(c, parts, count, limit, &ticket);
     if (result == SA_AIS_OK)
@@ -167,6 +169,18 @@ SaAisErrorT ais_call_limited(struct ais_connection *c, const struct iovec *parts
         return result;
     }
     return (SaAisErrorT)((const struct response_header *)*response)->error;
+}
+
+SaAisErrorT ais_call_limited(struct ais_connection *c, const struct iovec *parts, int count,
+                             enum ais_limit limit, SaTimeT timeout, const void **response, size_t *size)
+{
+    return begin(c, parts, count, limit, timeout, NULL, response, size);
+}
+
+SaAisErrorT ais_call_begin_unless(struct ais_connection *c, const struct iovec *parts, int count,
+                                  int (*is_refused)(void), const void **response, size_t *size)
+{
+    return begin(c, parts, count, AIS_LIMIT_NORMAL, SA_TIME_MAX, is_refused, response, size);
 }
 
 SaAisErrorT ais_call_begin(struct ais_connection *c, const struct iovec *parts, int count, SaTimeT timeout,
@@ -185,9 +199,15 @@ SaAisErrorT ais_call(struct ais_connection *c, const struct iovec *parts, int co
                      void *response, size_t size)
 {
     const void *answer;
-    size_t length;
+    size_t length = 0;
     SaAisErrorT result = ais_call_begin(c, parts, count, timeout, &answer, &length);
 
+    return ais_call_copy(c, result, answer, length, response, size);
+}
+
+SaAisErrorT ais_call_copy(struct ais_connection *c, SaAisErrorT result, const void *answer, size_t length,
+                          void *response, size_t size)
+{
     if (answer == NULL)
         return result;
     memcpy(response, answer, length < size ? length : size);

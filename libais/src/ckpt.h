@@ -48,6 +48,17 @@ int ckpt_on_synchronized(struct ckpt_service *service, const struct ckpt_synchro
 /* Send a request whose only argument is the checkpoint. */
 SaAisErrorT ckpt_call(struct ckpt_checkpoint *checkpoint, enum ckpt_request id, SaTimeT timeout);
 
+/* Like ais_call() and ais_call_begin(), for a request that changes data. FAILED_OPERATION means that it was not
+ * sent, because the calling thread has lost a lock. One of the two functions below then has the call's result. */
+SaAisErrorT ckpt_change(const struct ckpt_service *service, const struct iovec *parts, int count, void *response,
+                        size_t size);
+SaAisErrorT ckpt_change_begin(const struct ckpt_service *service, const struct iovec *parts, int count,
+                              const void **response, size_t *size);
+
+/* Return the result of a refused change of the section `id`, or of a refused unlink. */
+SaAisErrorT ckpt_refusal(const struct ckpt_checkpoint *checkpoint, const SaCkptSectionIdT *id, int creates);
+SaAisErrorT ckpt_unlink_refusal(const struct ckpt_service *service);
+
 /* Return whether `id` is safe to read. */
 static inline int ckpt_is_section_id(const SaCkptSectionIdT *id)
 {

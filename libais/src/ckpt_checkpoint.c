@@ -182,6 +182,8 @@ SaAisErrorT saCkptCheckpointClose(SaCkptCheckpointHandleT checkpointHandle)
 SaAisErrorT saCkptCheckpointUnlink(SaCkptHandleT ckptHandle, const SaNameT *checkpointName)
 {
     struct ckpt_unlink_request request = {.id = CKPT_REQUEST_CHECKPOINT_UNLINK};
+    struct iovec part = {&request, sizeof request};
+    struct response_header response;
     struct ckpt_service *service;
     SaAisErrorT result;
 
@@ -191,7 +193,9 @@ SaAisErrorT saCkptCheckpointUnlink(SaCkptHandleT ckptHandle, const SaNameT *chec
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     ais_set_name(&request.name, checkpointName);
-    result = ais_service_call(&service->base, &request, sizeof request, SA_TIME_MAX);
+    result = ckpt_change(service, &part, 1, &response, sizeof response);
+    if (result == SA_AIS_ERR_FAILED_OPERATION)
+        result = ckpt_unlink_refusal(service);
     ais_handle_put(service);
     return result;
 }

@@ -53,7 +53,7 @@ static SaAisErrorT create(struct ckpt_checkpoint *checkpoint, SaCkptSectionCreat
             return result;
         parts[2].iov_len = request.data_size = CKPT_DATA_MAX;
     }
-    result = ais_call_begin(connection, parts, 3, SA_TIME_MAX, &response, &length);
+    result = ckpt_change_begin(ckpt_service_of(checkpoint), parts, 3, &response, &length);
     if (response == NULL)
         return result;
     if (result == SA_AIS_OK && id->idLen == 0)
@@ -79,6 +79,8 @@ SaAisErrorT saCkptSectionCreate(SaCkptCheckpointHandleT checkpointHandle,
         return SA_AIS_ERR_BAD_HANDLE;
     if (sectionCreationAttributes->sectionId->idLen <= CKPT_SECTION_ID_MAX)
         result = create(checkpoint, sectionCreationAttributes, initialData, initialDataSize);
+    if (result == SA_AIS_ERR_FAILED_OPERATION)
+        result = ckpt_refusal(checkpoint, sectionCreationAttributes->sectionId, 1);
     ais_handle_put(checkpoint);
     return result;
 }
@@ -105,8 +107,7 @@ static SaAisErrorT overwrite(struct ckpt_checkpoint *checkpoint, const SaCkptSec
             return result;
         parts[2].iov_len = request.data_size = CKPT_DATA_MAX;
     }
-    result = ais_call(ckpt_service_of(checkpoint)->base.connection, parts, 3, SA_TIME_MAX, &response,
-                      sizeof response);
+    result = ckpt_change(ckpt_service_of(checkpoint), parts, 3, &response, sizeof response);
     if (result == SA_AIS_OK && size > CKPT_DATA_MAX)
         result = ckpt_write_rest(checkpoint, id, data, size, CKPT_DATA_MAX);
     return result;
@@ -126,6 +127,8 @@ SaAisErrorT saCkptSectionOverwrite(SaCkptCheckpointHandleT checkpointHandle,
         return SA_AIS_ERR_BAD_HANDLE;
     if (sectionId->idLen <= CKPT_SECTION_ID_MAX)
         result = overwrite(checkpoint, sectionId, dataBuffer, dataSize);
+    if (result == SA_AIS_ERR_FAILED_OPERATION)
+        result = ckpt_refusal(checkpoint, sectionId, 0);
     ais_handle_put(checkpoint);
     return result;
 }
@@ -148,8 +151,9 @@ static SaAisErrorT call_section(SaCkptCheckpointHandleT handle, enum ckpt_reques
         struct iovec parts[] = {{&request, sizeof request}, {id->id, id->idLen}};
         struct response_header response;
 
-        result = ais_call(ckpt_service_of(checkpoint)->base.connection, parts, 2, SA_TIME_MAX, &response,
-                          sizeof response);
+        result = ckpt_change(ckpt_service_of(checkpoint), parts, 2, &response, sizeof response);
+        if (result == SA_AIS_ERR_FAILED_OPERATION)
+            result = ckpt_refusal(checkpoint, id, 0);
     }
     ais_handle_put(checkpoint);
     return result;

@@ -43,8 +43,7 @@ static SaAisErrorT send_pieces(const struct upload *upload)
                 done = 0;
             }
         }
-        result = ais_call(ckpt_service_of(upload->checkpoint)->base.connection, upload->parts, count,
-                          SA_TIME_MAX, &response, sizeof response);
+        result = ckpt_change(ckpt_service_of(upload->checkpoint), upload->parts, count, &response, sizeof response);
         if (result == SA_AIS_ERR_INVALID_PARAM) /* too long for the section: the first part gets the final error */
             return SA_AIS_ERR_NOT_SUPPORTED;
         if (result != SA_AIS_OK)
@@ -61,7 +60,7 @@ static SaAisErrorT commit(const struct ckpt_checkpoint *checkpoint, uint32_t *ba
     struct ckpt_commit_response head;
     const void *response;
     size_t size;
-    SaAisErrorT result = ais_call_begin(connection, &part, 1, SA_TIME_MAX, &response, &size);
+    SaAisErrorT result = ckpt_change_begin(ckpt_service_of(checkpoint), &part, 1, &response, &size);
 
     if (response == NULL)
         return result;

@@ -37,8 +37,7 @@ static SaAisErrorT write_all(struct ckpt_transfer *t, uint32_t *bad)
         struct ckpt_write_response response = {0};
         int parts = add_data(t, ckpt_transfer_next(t, CKPT_DATA_MAX));
 
-        result = ais_call(ckpt_service_of(t->checkpoint)->base.connection, t->parts, parts, SA_TIME_MAX, &response,
-                          sizeof response);
+        result = ckpt_change(ckpt_service_of(t->checkpoint), t->parts, parts, &response, sizeof response);
         *bad = t->at + response.erroneous_vector;
         advance(t);
     } while (result == SA_AIS_OK && t->at < t->count);
@@ -142,6 +141,8 @@ SaAisErrorT saCkptCheckpointWrite(SaCkptCheckpointHandleT checkpointHandle,
     result = check(ioVector, numberOfElements, &bad);
     if (result == SA_AIS_OK)
         result = write_atomically(&transfer, &bad);
+    if (result == SA_AIS_ERR_FAILED_OPERATION && bad < numberOfElements)
+        result = ckpt_refusal(checkpoint, &ioVector[bad].sectionId, 0);
     if (result != SA_AIS_OK && erroneousVectorIndex != NULL)
         *erroneousVectorIndex = bad;
     ais_handle_put(checkpoint);

@@ -138,6 +138,15 @@ SaAisErrorT ais_call_begin(struct ais_connection *connection, const struct iovec
                            SaTimeT timeout, const void **response, size_t *size);
 void ais_call_end(struct ais_connection *connection);
 
+/* Like ais_call_begin() without a timeout, but send nothing and return FAILED_OPERATION if `is_refused`. That
+ * is asked only after other threads' calls have ended, because they can last as long as a partition. */
+SaAisErrorT ais_call_begin_unless(struct ais_connection *connection, const struct iovec *parts, int count,
+                                  int (*is_refused)(void), const void **response, size_t *size);
+
+/* End a call that has begun with `result` and `answer`, and copy its response as ais_call() does. */
+SaAisErrorT ais_call_copy(struct ais_connection *connection, SaAisErrorT result, const void *answer, size_t length,
+                          void *response, size_t size);
+
 /* Send a request and discard its response, without waiting for other threads' calls. This is used to undo a
  * call that timed out but may still be executed. */
 SaAisErrorT ais_call_no_wait(struct ais_connection *connection, const struct iovec *parts, int count);
@@ -162,6 +171,10 @@ typedef int ais_filter_fn(void *context, void **event, size_t *size);
 
 /* Install the connection's event filter. Call this before the first dispatch. */
 void ais_set_filter(struct ais_connection *connection, ais_filter_fn *event_filter, void *context);
+
+/* Show the events that have arrived to the filter now. They stay pending, and the descriptor stays readable.
+ * The filter sees them again when they are dispatched, and must neither drop nor replace one. */
+void ais_read_ahead(struct ais_connection *connection);
 
 /* Implement saXxxDispatch() (SA Forum B.01.01). ONE handles at most one event without waiting, ALL handles
  * all pending events, and BLOCKING runs until the connection is shut and then returns OK. Other flags give

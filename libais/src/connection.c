@@ -175,6 +175,10 @@ void ais_disconnect(struct ais_connection *c)
         ais_timed_lock_destroy(&c->calling);
         pthread_mutex_destroy(&c->send_lock);
         pthread_mutex_destroy(&c->event_lock);
+        for (struct ais_kept_event *event = c->first_kept, *next; event != NULL; event = next) {
+            next = event->next;
+            free(event);
+        }
     }
     close_rings(c);
     free(c);

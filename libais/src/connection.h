@@ -1,8 +1,8 @@
 /*
  * The internals of a connection, shared by handshake.c, connection.c, call.c and dispatch.c.
  *
- * Lock order: `calling` before `send_lock`; `event_lock` is never held with either. Each ring has one lock,
- * because a ring supports only one thread at each end.
+ * Lock order: `calling` before `send_lock` and before any connection's `event_lock`; those two are never held
+ * together. Each ring has one lock, because a ring supports only one thread at each end.
  */
 #ifndef AIS_CONNECTION_H
 #define AIS_CONNECTION_H
@@ -29,6 +29,16 @@ enum ais_state {
     AIS_FOREIGN /* inherited from a parent process, which still owns it */
 };
 
+/* The most events that ais_read_ahead() keeps. Later ones stay in the ring until the program dispatches. */
+#define AIS_EVENTS_AHEAD_MAX 65536
+
+/* An event that has left the ring, and has not been dispatched. */
+struct ais_kept_event {
+    struct ais_kept_event *next;
+    size_t size;
+    uint64_t data[];
+};
+
 struct ais_connection {
     int fd;
     pid_t server;
@@ -38,11 +48,13 @@ struct ais_connection {
     ipc_ring *request, *response, *event;
     struct ais_timed_lock calling; /* serialises calls; protects the response ring and `answered` */
     pthread_mutex_t send_lock; /* protects the request ring, `unannounced` and `asked` */
-    pthread_mutex_t event_lock; /* protects the event ring, `announced` and `received` */
+    pthread_mutex_t event_lock; /* protects the event ring, `announced`, `received` and the kept events */
     unsigned asked, answered; /* counts of responses expected and consumed; they arrive in order */
     unsigned unannounced; /* requests in the ring whose notification byte is not yet sent */
     unsigned announced; /* events whose notification byte has been seen on the socket */
     unsigned received; /* announced events already consumed, whose byte is not yet read */
+    struct ais_kept_event *first_kept, *last_kept; /* they precede the events in the ring */
+    unsigned kept;
     ais_filter_fn *event_filter;
     void *filter_context;
     struct ais_connection *next, *previous; /* list of all connections of this process */

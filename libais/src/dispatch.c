@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/socket.h>
 
 #include "ipc_protocol.h"
@@ -53,9 +54,22 @@ static SaAisErrorT allocate(struct event *event, size_t size)
     return SA_AIS_OK;
 }
 
-static SaAisErrorT read_event(struct ais_connection *c, struct event *event)
+static SaAisErrorT read_kept(struct ais_connection *c, struct event *event)
 {
-    char bytes[AIS_EVENTS_ANNOUNCED_MAX];
+    struct ais_kept_event *kept = c->first_kept;
+    SaAisErrorT result = allocate(event, kept->size);
+
+    if (result != SA_AIS_OK)
+        return result;
+    memcpy(event->data, kept->data, kept->size);
+    c->first_kept = kept->next;
+    c->kept--;
+    free(kept);
+    return SA_AIS_OK;
+}
+
+static SaAisErrorT read_ring(struct ais_connection *c, struct event *event)
+{
     const void *chunk;
     ssize_t size = ipc_ring_peek(c->event, &chunk, 0);
     SaAisErrorT result;
@@ -67,8 +81,16 @@ static SaAisErrorT read_event(struct ais_connection *c, struct event *event)
         (void)ipc_ring_unpeek(c->event);
         return result;
     }
-    if (ipc_ring_take(c->event, event->data, (size_t)size) != 0)
-        return SA_AIS_ERR_LIBRARY;
+    return ipc_ring_take(c->event, event->data, (size_t)size) == 0 ? SA_AIS_OK : SA_AIS_ERR_LIBRARY;
+}
+
+static SaAisErrorT read_event(struct ais_connection *c, struct event *event)
+{
+    char bytes[AIS_EVENTS_ANNOUNCED_MAX];
+    SaAisErrorT result = c->kept > 0 ? read_kept(c, event) : read_ring(c, event);
+
+    if (result != SA_AIS_OK)
+        return result;
     if (++c->received == c->announced) {
         (void)recv(c->fd, bytes, c->received, MSG_DONTWAIT);
         c->announced = c->received = 0;
@@ -80,6 +102,47 @@ void ais_set_filter(struct ais_connection *c, ais_filter_fn *event_filter, void 
 {
     c->event_filter = event_filter;
     c->filter_context = context;
+}
+
+/* Move the next event from the ring to the kept ones, and return it. Its byte stays on the socket. */
+static struct ais_kept_event *keep_event(struct ais_connection *c)
+{
+    const void *chunk;
+    ssize_t size = ipc_ring_peek(c->event, &chunk, 0);
+    struct ais_kept_event *kept;
+
+    if (size < 0)
+        return NULL;
+    kept = malloc(sizeof *kept + (size_t)size);
+    if (kept == NULL) {
+        (void)ipc_ring_unpeek(c->event);
+        return NULL;
+    }
+    if (ipc_ring_take(c->event, kept->data, (size_t)size) != 0) {
+        free(kept);
+        return NULL;
+    }
+    kept->next = NULL;
+    kept->size = (size_t)size;
+    if (c->kept++ == 0)
+        c->first_kept = kept;
+    else
+        c->last_kept->next = kept;
+    c->last_kept = kept;
+    return kept;
+}
+
+void ais_read_ahead(struct ais_connection *c)
+{
+    struct ais_kept_event *kept;
+
+    pthread_mutex_lock(&c->event_lock);
+    while (c->kept < AIS_EVENTS_AHEAD_MAX && (kept = keep_event(c)) != NULL) {
+        void *data = kept->data;
+
+        (void)c->event_filter(c->filter_context, &data, &kept->size);
+    }
+    pthread_mutex_unlock(&c->event_lock);
 }
 
 /* Run the event filter. Return 0 if the event is dropped. */

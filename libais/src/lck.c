@@ -1,43 +1,9 @@
 /* The lock service (LCK) client library. */
-#include "ipc_protocol.h"
-#include "lck_protocol.h"
-#include "saLck.h"
-#include "service.h"
-#include "waiting.h"
+#include "lck.h"
 
 #define LOCK_FLAGS (SA_LCK_LOCK_NO_QUEUE | SA_LCK_LOCK_ORPHAN)
 /* The daemon enforces lock timeouts. The library gives up only this much later. */
 #define GRACE ((SaTimeT)SA_TIME_ONE_SECOND)
-
-/* The object behind a SaLckHandleT. */
-struct lck_service {
-    struct ais_service base;
-    SaLckCallbacksT callbacks;
-    struct ais_waiting waiting;
-};
-
-/* The object behind a SaLckResourceHandleT, owned by the service. The daemon uses the same handle. */
-struct lck_resource {
-    struct ais_object object;
-    SaInvocationT invocation;
-};
-
-/* The object behind a SaLckLockIdT, owned by the resource. The daemon uses the same id. */
-struct lck_lock {
-    struct ais_object object;
-    SaInvocationT invocation;
-    uint64_t number; /* the fencing token; 0 until the lock is granted */
-};
-
-static struct lck_service *service_of(const struct lck_resource *resource)
-{
-    return resource->object.owner;
-}
-
-static struct lck_resource *resource_of(const struct lck_lock *lock)
-{
-    return lock->object.owner;
-}
 
 static void invalidate(struct lck_resource *resource)
 {
@@ -105,6 +71,8 @@ static int on_granted(struct lck_service *service, const struct lck_granted_noti
     __atomic_store_n(&lock->number, notice->number, __ATOMIC_RELAXED);
     if (notice->error != SA_AIS_OK || notice->status != SA_LCK_LOCK_GRANTED)
         (void)ais_handle_remove(lock);
+    else
+        lck_forget_lost(lock);
     service->callbacks.saLckLockGrantCallback(lock->invocation, (SaLckLockStatusT)notice->status,
                                               (SaAisErrorT)notice->error);
     ais_handle_put(lock);
@@ -151,6 +119,7 @@ static const struct ais_service_type TYPE = {
     .callbacks = offsetof(struct lck_service, callbacks),
     .callbacks_size = sizeof(SaLckCallbacksT),
     .on_event = on_notice,
+    .event_filter = lck_note_loss,
     .prepare = prepare,
     .clean = clean,
     .invalidate = invalidate_all,
@@ -227,6 +196,7 @@ static SaAisErrorT request_open(struct lck_resource *resource, enum lck_request 
     struct iovec part = {&undo, sizeof undo};
     SaAisErrorT result;
 
+    resource->name_hash = lck_hash(name);
     ais_set_name(&request.name, name);
     result = ais_service_call(&service_of(resource)->base, &request, sizeof request, timeout);
     if (result == SA_AIS_ERR_TIMEOUT)
@@ -298,6 +268,8 @@ SaAisErrorT saLckResourceClose(SaLckResourceHandleT lockResourceHandle)
     if (resource == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     result = call_resource(resource, LCK_REQUEST_RESOURCE_CLOSE);
+    if (result != SA_AIS_ERR_TRY_AGAIN)
+        __atomic_store_n(&resource->is_given_up, 1, __ATOMIC_RELAXED);
     if (result == SA_AIS_OK || result == SA_AIS_ERR_BAD_HANDLE)
         invalidate(resource);
     ais_handle_put(resource);
@@ -405,6 +377,8 @@ SaAisErrorT saLckResourceLock(SaLckResourceHandleT lockResourceHandle, SaLckLock
         return SA_AIS_ERR_INVALID_PARAM;
     if (result != SA_AIS_OK)
         return result;
+    if (!lck_reserve())
+        return SA_AIS_ERR_NO_MEMORY;
     resource = ais_handle_get(lockResourceHandle, AIS_KIND_RESOURCE);
     if (resource == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
@@ -423,6 +397,8 @@ SaAisErrorT saLckResourceLock(SaLckResourceHandleT lockResourceHandle, SaLckLock
         *lockStatus = (SaLckLockStatusT)response.status;
     if (result != SA_AIS_OK || response.status != SA_LCK_LOCK_GRANTED)
         (void)ais_handle_remove(lock);
+    else
+        lck_record(lock);
     ais_handle_put(lock);
     return result;
 }
@@ -467,6 +443,8 @@ static SaAisErrorT unlock(struct lck_lock *lock, enum lck_request id, SaInvocati
     };
     SaAisErrorT result = ais_service_call(&service_of(resource_of(lock))->base, &request, sizeof request, timeout);
 
+    if (result != SA_AIS_ERR_TRY_AGAIN)
+        __atomic_store_n(&lock->is_given_up, 1, __ATOMIC_RELAXED);
     if (result == SA_AIS_OK || result == SA_AIS_ERR_NOT_EXIST)
         (void)ais_handle_remove(lock);
     return result;

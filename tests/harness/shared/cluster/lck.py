@@ -25,6 +25,14 @@ def connect(node: Node) -> lck.Handle:
         return bound_to(node, lck.Handle(retry_for=TIMEOUT))
 
 
+def take_away(name: str) -> None:
+    """Release the lock of this name by force, as an operator does, and wait until its holder was told."""
+    with lck.Handle() as operator:
+        holder = next(one for one in operator.taken() if one.name == name.encode())
+        operator.free(holder.name, holder.node, holder.pid)
+        wait_for(lambda: holder not in operator.taken())
+
+
 def waits(handle: lck.Handle) -> bool:
     return any(taken.waits for taken in handle.taken())
 
