@@ -5,6 +5,7 @@
 * Reads, lock requests, releases, renewals, `ack`, `nack`, `extend` and `revoke` still work.
 * A transaction with a condition is sent once, and is not repeated.
 * A connection's call that is passed directly to `asyncio.gather` or `wait_for` counts as its caller's.
+* A task that has inherited a lock cannot tell the owner of the loss, so the owner's block still raises it.
 """
 
 from __future__ import annotations
@@ -77,12 +78,13 @@ def _error(what: str, locks: tuple[Holding, ...]) -> CsException:
     """Return the error of a stopped change, through which the program learns of all its lost locks."""
     lost = [lock for lock in dict.fromkeys(locks_in(locks)) if lock._peek_lost()]
     if not is_running.get():  # the error of a postponed write reaches only the log
-        for lock in lost:
-            lock._is_loss_reported = True
+        for lock in locks_in(tuple(holding for holding in locks if holding.group is not None)):
+            lock._is_loss_reported |= lock._lost
     others = f" (with {len(lost) - 1} more)" if len(lost) > 1 else ""
     advice = (
         f"lock {decode(lost[0].name)!r} is lost{others}, so the change was stopped, but an earlier attempt"
-        " may have taken effect: release the lock, acquire it again, and read the data again"
+        " may have taken effect: call the lock's `release`, because its holder's changes fail until then."
+        " Then acquire it again, and read the data again"
     )
     return with_builtin(LockLostError(what, advice=advice))
 

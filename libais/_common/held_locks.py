@@ -1,4 +1,8 @@
-"""Records which thread, greenlet or task holds which locks, across all handles of the process."""
+"""Records which thread, greenlet or task holds which locks, across all handles of the process.
+
+A task or `to_thread` call copies its creator's context, and so inherits the locks of the `with` blocks in
+which it was started.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +13,7 @@ from contextvars import ContextVar
 from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from aisexec_ipc._collector import assign
 from aisexec_ipc._forks import after_fork, notice_fork
 from aisexec_ipc.waiting import Waiter
 from libais._common.owners import current_owner
@@ -22,6 +27,7 @@ class Holding(NamedTuple):
 
     locks: tuple[Lock, ...]
     group: Group | None = None
+    """None if the caller does not own the locks."""
 
     @property
     def has_lost(self) -> bool:
@@ -70,15 +76,22 @@ class Group:
 recorded: Final[ContextVar[tuple[Holding, ...]]] = ContextVar("recorded_locks", default=())
 """The locks of the caller for whom this thread or task makes the running call."""
 
+entered: Final[ContextVar[tuple[list[Lock], ...]]] = ContextVar("entered_locks", default=())
+"""The `with` blocks in which this code runs, or was started.  Each list has its lock until the release."""
+
 
 class HeldLocks:
     """The locks that have been granted and not released, including lost ones."""
 
     def __init__(self) -> None:
+        self._blocks: dict[Lock, list[Lock]] = {}
+        """The lists of `entered` that are not empty."""
         self.reset()
 
     def reset(self) -> None:
         """Begin without locks, as a forked child does."""
+        while self._blocks:
+            self._blocks.popitem()[1].clear()
         self.by_owner: dict[int, dict[int, weakref.ref[Group]]] = {}
         """The locks by owner and by the `id` of their handle.
 
@@ -110,10 +123,22 @@ class HeldLocks:
             if lock._lost:
                 self.may_have_lost = group.may_have_lost = True
 
+    def enter(self, lock: Lock) -> None:
+        """Let the caller, and the tasks that it starts from now on, count as holders until `remove`."""
+        notice_fork()
+        with self._changing:
+            if (group := self._group_of(lock)) is None or lock not in group._locks:
+                return  # it is released, or the parent process's
+            block = self._blocks.setdefault(lock, [lock])
+        assign(entered, (*filter(None, entered.get()), block))
+
     def remove(self, lock: Lock) -> None:
         """Forget a lock.  A second call has no effect."""
         notice_fork()
         with self._changing:
+            if lock in self._blocks:
+                self._blocks[lock].clear()
+                del self._blocks[lock]
             if lock._group is not None:
                 lock._group.discard(lock)
             self._prune(lock._owner, id(lock._handle))
@@ -151,14 +176,28 @@ class HeldLocks:
                 groups.append(group)
         return groups
 
+    def is_holder(self, owner: int) -> bool:
+        """Return True if the owner has a lock."""
+        return bool(self._groups(owner))
+
     def of_caller(self) -> tuple[Holding, ...]:
-        """Return the locks of the current thread or task, and those that were `recorded` for it."""
+        """Return the locks that the current thread or task owns, has `entered`, or has had `recorded`."""
         notice_fork()
         holdings = recorded.get()
         for waiter in self._waiters.values() if self.by_owner else ():
             for group in self._groups(current_owner(waiter)):
                 holdings += (group.holding,)
-        return holdings
+        return holdings + _inherited(holdings) if self._blocks else holdings
+
+
+def _inherited(owned: tuple[Holding, ...]) -> tuple[Holding, ...]:
+    """Return the `entered` locks, except those that the caller has acquired itself, or acquired again."""
+    locks = {lock.name: lock for block in entered.get() for lock in block}
+    names = set(locks)
+    for holding in owned:
+        if holding.group is not None:
+            names = names.difference(holding.group.by_name)
+    return tuple([Holding((lock,)) for name, lock in locks.items() if name in names]) if names else ()
 
 
 def locks_in(holdings: tuple[Holding, ...]) -> Iterator[Lock]:

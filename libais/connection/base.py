@@ -119,3 +119,7 @@ class Acquiring(Opening[C]):
 
     def __await__(self) -> Generator[Any, Any, C]:
         return self._acquire().__await__()
+
+    async def __aenter__(self) -> C:
+        self._opened = await self
+        return self._opened.__enter__()

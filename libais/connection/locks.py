@@ -7,7 +7,7 @@ import contextlib
 import functools
 from collections.abc import Awaitable, Callable
 from types import TracebackType
-from typing import TypeVar
+from typing import Self, TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import on_failure
@@ -15,6 +15,7 @@ from libais import lck
 from libais._common.changes import run_change, with_callers_locks
 from libais._common.closing import Closing
 from libais._common.finalizers import postponable_ending
+from libais._common.held_locks import held_locks
 from libais._common.node_probe import NodeState
 from libais._common.sa_types import Name, decode
 from libais._common.threads import cancellable, threaded
@@ -36,6 +37,7 @@ class Lock(Closing):
 
     A `with` block releases it.  If it is lost, the block then raises LockLostError, unless another exception
     is leaving it, or the program has learned of the loss from this object or from a LockLostError.
+    The tasks and `to_thread` calls that start in the block count as holders until the release.
     """
 
     def __init__(self, session: Session, lock: lck.Lock) -> None:
@@ -49,6 +51,8 @@ class Lock(Closing):
         """
         self._session = session
         self._lock = lock
+        self._is_stopped: Callable[[], bool] = lambda: False
+        """True once the `stop` of `Connection.lead` is set.  The lock then still protects the last work."""
         session.granted.add(lock)
 
     @property
@@ -63,24 +67,27 @@ class Lock(Closing):
 
     @property
     def held(self) -> bool:
-        """True until the lock is `lost` or any thread releases it.  A release does not make it `lost`."""
+        """True until the lock is `lost` or any thread releases it.  A release does not make it `lost`.
+
+        In `Connection.lead`, this also becomes false when `stop` is set, so that the function returns.
+        """
         return not self._has_ended()
 
     def check(self) -> None:
         """Raise LockLostError if the lock is lost or has been released."""
         if self._lock.handle._connection.is_inherited:
             raise with_builtin(LockLostError(f"lock {self.name!r}", advice=FORKED))
-        if self._has_ended():
+        if self.lost or self._lock.released:
             raise with_builtin(LockLostError(f"lock {self.name!r} is no longer held"))
 
     def _has_ended(self) -> bool:
-        return self.lost or self._lock.released
+        return self.lost or self._lock.released or self._is_stopped()
 
     def _is_known_ended(self) -> bool:
-        return self._lock.released or bool(self._lock._peek_lost())
+        return self._lock.released or bool(self._lock._peek_lost()) or self._is_stopped()
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until the lock is `lost` or released, and return True.  Return False after the timeout."""
+        """Wait until the lock is no longer `held`, and return True.  Return False after the timeout."""
         return self._session.lock_losses.wait(self._has_ended, end_of(timeout))
 
     async def await_lost(self, timeout: float | None = None) -> bool:
@@ -89,7 +96,7 @@ class Lock(Closing):
         while (is_lost := self._lock._peek_lost()) is None:  # the handle's thread is asking the daemon
             await asyncio.sleep(RETRY_PAUSE_MAX)
         self._lock._is_loss_reported |= is_lost
-        return is_lost or self._lock.released
+        return is_lost or self._lock.released or self._is_stopped()
 
     @postponable_ending
     @on_failure(lambda lock: lock._lock._abandon())
@@ -111,6 +118,14 @@ class Lock(Closing):
 
     release = close
     arelease = aclose
+
+    @on_failure(lambda lock: lock.close())
+    def __enter__(self) -> Self:
+        held_locks.enter(self._lock)
+        return self
+
+    async def __aenter__(self) -> Self:
+        return self.__enter__()
 
     @postponable_ending
     @on_failure(lambda lock: lock.close())

@@ -29,7 +29,7 @@ from libais._common.call_thread import CallThread, CallTimedOutError, Part
 from libais._common.finalizers import postponable_ending, postponed
 from libais._common.finalizing import close_without_waiting, finalizing, wait_for_disconnects
 from libais._common.handle import ServiceHandle
-from libais._common.held_locks import recorded
+from libais._common.held_locks import entered, recorded
 from libais._common.node_probe import NodeState, node_probe
 from libais._common.sa_types import decode
 from libais._common.threads import finished, in_thread
@@ -598,7 +598,7 @@ class Session:
             return
         try:
             # The callback, and any task that it starts, is no part of the change that has noticed the loss.
-            with Override(send_check.current, None), Override(recorded, ()):
+            with Override(send_check.current, None), Override(recorded, ()), Override(entered, ()):
                 self._on_lost(loss)
         except Exception:
             log.exception("on_lost failed for: %s", loss)

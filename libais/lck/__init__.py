@@ -97,7 +97,8 @@ from libais.lck._idle import IdleResources
 from libais.lck._lease import LeaseWatch
 from libais.lck._lease_connection import LeaseConnection
 from libais.lck._locks import Leadership, Lock, Lost, give_up
-from libais.lck._resources import assign_resource, close_retired, open_resource, with_resource
+from libais.lck._resources import NoRoomError, assign_resource, close_retired, open_resource, with_resource
+from libais.lck._room import NoRoomInTimeError, wait_for_room
 from libais.lck._threads import acquire_in_batch, release_in_batch
 from libais.lck._types import DeadlockError, LockedError, Mode, Taken
 from libais.lck._waiters import Waiters
@@ -179,6 +180,7 @@ class Handle(WaitingHandle[Lost]):
         """The newest search for the cause of a timeout.  The tasks that time out together share it."""
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
         self._batcher = Batcher(self._connection, self._idle, self._locks)
+        self._turn_for_room = self._waiter.lock()
         self._lease = LeaseWatch(self, self._waiter)
         self._lease_connection = LeaseConnection(self._connection, self._waiting._connect, self._waiter)
         self._probe = node_probe(self._waiter)
@@ -197,7 +199,7 @@ class Handle(WaitingHandle[Lost]):
         timeout: seconds to wait for the lock; None waits indefinitely, and 0 does not wait.
         Raises LockedError on timeout, DeadlockError if the holder waits for this thread, TryAgainError if the
         node has no quorum and the call may not wait, and NoResourcesError at a limit in the lck section of
-        corosync.conf.
+        corosync.conf.  At a limit of open names, a caller that holds no other lock first waits for room.
         """
         return self._lock(Lock, name, Mode.EXCLUSIVE, timeout)
 
@@ -245,6 +247,7 @@ class Handle(WaitingHandle[Lost]):
         greenlets = self._greenlets if may_wait else None
         is_queued = False
         left = timeout
+        end = None if timeout is None else time.monotonic() + timeout
 
         def wait_for(ticket: int) -> bytes:
             nonlocal is_queued
@@ -268,10 +271,21 @@ class Handle(WaitingHandle[Lost]):
             self._batcher.note_request(lock)
             result = None
             if may_wait and self._shares_requests() and assign_resource(self, lock) is not None:
-                is_queued, end = True, None if timeout is None else time.monotonic() + timeout
+                is_queued = True
                 result = acquire_in_batch(self, lock, end)
                 is_queued, left = False, time_until(end)
-            status, number = result or with_resource(self, lock, send)
+            try:
+                status, number = result or with_resource(self, lock, send)
+            except NoRoomError:
+                if not may_wait:
+                    raise
+                is_queued = False
+                wait_for_room(self, lock, end)
+                left = time_until(end)
+                status, number = send(b"")
+        except NoRoomInTimeError:
+            self._discard(lock)
+            raise
         except TimedOutError:
             if greenlets is None:  # otherwise the timeout may not be the daemon's
                 self._discard(lock)

@@ -32,6 +32,7 @@ class Lock:
 
     A `with` block releases it.  If it is lost, the block then raises LockLostError, unless another exception
     is leaving it, or the program has learned of the loss from `lost`, `check` or a LockLostError.
+    The tasks and `to_thread` calls that start in the block count as holders until the release.
     """
 
     def __init__(
@@ -170,6 +171,7 @@ class Lock:
 
     @on_failure(_abandon)
     def __enter__(self) -> Self:
+        held_locks.enter(self)
         return self
 
     @postponable_ending
@@ -180,7 +182,7 @@ class Lock:
         self._end_block(kind, self.release)
 
     async def __aenter__(self) -> Self:
-        return self
+        return self.__enter__()
 
     async def __aexit__(
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None

@@ -22,7 +22,7 @@ class PendingLock(Awaitable[L], Generic[L]):
 
     async def __aenter__(self) -> L:
         self._lock = await self
-        return self._lock
+        return self._lock.__enter__()
 
     async def __aexit__(
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None

@@ -38,7 +38,13 @@ if TYPE_CHECKING:
 
 CLOSE_CALL: Final = "saLckResourceClose"
 
+NO_ROOM: Final = "too many lock names are open (limits: lck.opens and lck.resources)"
+
 T = TypeVar("T")
+
+
+class NoRoomError(NoResourcesError):
+    """The daemon opens no further resource, although the handle has closed its idle ones."""
 
 
 def assign_resource(handle: Handle, lock: Lock) -> bytes | None:
@@ -85,12 +91,8 @@ def open_resource(handle: Handle, lock: Lock) -> None:
         except NoResourcesError as error:
             handle._idle.retire_surplus(keep=0)
             if not close_retired(handle):
-                used = sum(bool(one._resource) for one in handle._locks.copy().values())
-                raise NoResourcesError(
-                    error.what,
-                    advice=f"cannot lock {decode(lock.name)!r}: too many lock names are in use, "
-                    f"{used} of them on this handle (limits: lck.opens and lck.resources)",
-                ) from None
+                advice = f"cannot lock {decode(lock.name)!r}: {NO_ROOM}"
+                raise NoRoomError(error.what, advice=advice) from None
 
 
 def close_retired(handle: Handle) -> bool:

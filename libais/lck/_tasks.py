@@ -11,6 +11,7 @@ import contextlib
 import contextvars
 import functools
 import time
+import weakref
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -28,7 +29,8 @@ from libais.lck._batcher import Part
 from libais.lck._brief_call import BriefCall, can_call_briefly
 from libais.lck._codec import LOCK_CALL, lock_request, time_until
 from libais.lck._locks import Lock
-from libais.lck._resources import assign_resource, with_resource
+from libais.lck._resources import NoRoomError, assign_resource, with_resource
+from libais.lck._room import ROOM_PAUSE, time_for_room
 from libais.lck._waiters import Outcome
 from libais.lck._watch import READER_DELAY
 
@@ -80,6 +82,8 @@ class TaskCalls:
         self._newest: dict[bytes, Future[None]] = {}
         """The newest unfinished call for each lock name."""
         self._waker: _Waker | None = None
+        self.turns = weakref.WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Lock]()
+        """The turn of the tasks that wait for room, by their loop.  See `_room.py`."""
 
     def has_call_for(self, name: bytes) -> bool:
         """Return True if a request for `name` would overtake an earlier call."""
@@ -131,10 +135,10 @@ class TaskRequest:
             self._send()
             await until_ready(self._ready, None)
             if self._outcome.value is False:
-                self._outcome, self._ready = self._calls.new_outcome()
-                handle._waiters.outcomes[lock.id] = self._outcome
-                self._send_alone()
+                self._send_again()
                 await until_ready(self._ready, None)
+            while isinstance(self._outcome.value, NoRoomError):
+                await self._ask_in_turn()
             if isinstance(notice := self._outcome.value, Exception):
                 raise notice
             assert isinstance(notice, LckGrantedNotice)
@@ -153,6 +157,24 @@ class TaskRequest:
         finally:
             if self._timer is not None:
                 self._timer.cancel()
+
+    async def _ask_in_turn(self) -> None:
+        """Repeat a request that has found no room, and wait for its outcome, unless no turn comes in time."""
+        turn = self._calls.turns.setdefault(asyncio.get_running_loop(), asyncio.Lock())
+        seconds = time_for_room(self._lock, self._end)
+        try:
+            async with asyncio.timeout(seconds):
+                await turn.acquire()
+        except TimeoutError:
+            return
+        try:
+            # The turn ends once the daemon has answered, because the request may then wait for a holder.
+            await until_ready(wake_when_done(self._send_again()), time_until(self._end))
+            if isinstance(self._outcome.value, NoRoomError):
+                await asyncio.sleep(ROOM_PAUSE)
+        finally:
+            turn.release()
+        await until_ready(self._ready, None)
 
     def _send(self) -> None:
         handle, lock, batcher = self._handle, self._lock, self._handle._batcher
@@ -180,9 +202,15 @@ class TaskRequest:
         else:
             self._start_reading()
 
-    def _send_alone(self) -> None:
+    def _send_again(self) -> Future[None]:
+        self._outcome, self._ready = self._calls.new_outcome()
+        self._handle._waiters.outcomes[self._lock.id] = self._outcome
+        return self._send_alone()
+
+    def _send_alone(self) -> Future[None]:
         self._call = self._calls.submit(self._lock.name, self._make_call)
         self._limit_taking()
+        return self._call
 
     def _make_call(self) -> None:
         handle, lock = self._handle, self._lock

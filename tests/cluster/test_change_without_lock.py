@@ -322,14 +322,18 @@ def test_changes_fail_until_the_lock_is_released_or_acquired_again(opened, cure)
 
 def test_locks_of_other_callers_do_not_matter(opened):
     async def other_task():
+        await is_lost.wait()
         with busy_once(opened, "settings"):
             await opened.settings.aset("key", b"other")
 
     async def main():
+        earlier = asyncio.create_task(other_task())
         async with libais.aconnect() as cluster, cluster.lock("guard") as lock:
             fail_a_change(opened, lock)
-            await asyncio.create_task(other_task())
+            is_lost.set()
+            await earlier
 
+    is_lost = asyncio.Event()
     asyncio.run(main())
     with opened.cluster.lock("guard") as lock, ThreadPoolExecutor(1) as pool:
         fail_a_change(opened, lock)

@@ -26,6 +26,6 @@ def test_open_limit_error_names_the_setting(monkeypatch: pytest.MonkeyPatch) -> 
         for error in CsError.NO_RESOURCES, CsError.BAD_HANDLE, CsError.NO_RESOURCES:
             executive.respond(error)
         with handle, pytest.raises(NoResourcesError, match=r"cannot lock 'job'.*lck\.opens"):
-            handle.exclusive("job")
+            handle.exclusive("job", 0)
     finally:
         executive.close()

@@ -1,0 +1,61 @@
+"""Lets a request wait at the limit of open names, if its caller holds no other lock.
+
+A holder must not wait, because the room that it needs may be taken by holders that wait for it.  Only the
+daemon knows the limits, and other programs can make room, so the waiting requests ask again.  They take
+turns, and one that is refused keeps the turn for a pause.  Any number of them thus cost as much as one.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from typing import TYPE_CHECKING, Final
+
+from aisexec_ipc import deadline
+from aisexec_ipc._cleanup import LockGuard
+from libais._common.held_locks import held_locks
+from libais._common.sa_types import decode
+from libais.errors import NoResourcesError, TimedOutError
+from libais.lck._codec import LOCK_CALL
+from libais.lck._locks import Lock
+from libais.lck._resources import NO_ROOM, NoRoomError, open_resource
+
+if TYPE_CHECKING:
+    from libais.lck import Handle
+
+ROOM_PAUSE: Final = 0.02
+"""The seconds between a refusal and the next request's turn."""
+
+SLEEP_MAX: Final = 3600.0
+"""The seconds for which a caller without a timeout sleeps at a time."""
+
+
+class NoRoomInTimeError(NoResourcesError, TimedOutError):
+    """A request has waited for room until its timeout.  It is no LockedError, since the lock may be free."""
+
+    advice = NO_ROOM
+
+
+def time_for_room(lock: Lock, end: float | None) -> float:
+    """Return the seconds for which a refused request may now sleep.  Raise its error if it must not wait.
+
+    Ask before each turn, because an owner with several requests can become a holder while they wait.
+    """
+    what = f"{LOCK_CALL}: cannot lock {decode(lock.name)!r}"
+    if held_locks.of_caller() or held_locks.is_holder(lock._owner):
+        raise NoResourcesError(what, advice=f"{NO_ROOM}, and a caller that holds a lock cannot wait for room")
+    left = math.inf if end is None else end - time.monotonic()
+    if left <= 0:
+        raise NoRoomInTimeError(what)
+    return min(left, deadline.seconds_left(), SLEEP_MAX)
+
+
+def wait_for_room(handle: Handle, lock: Lock, end: float | None) -> None:
+    """Give a resource to the refused request of a thread or greenlet."""
+    while not lock._resource:
+        with LockGuard(handle._turn_for_room) as turn:
+            if turn.acquire(True, time_for_room(lock, end)) and not handle._idle.lend(lock):
+                try:
+                    open_resource(handle, lock)
+                except NoRoomError:
+                    handle._waiter.sleep(ROOM_PAUSE)
