@@ -4,8 +4,8 @@
         with cluster.lock("nightly-report", timeout=10):
             cluster.queue("mail").put(b"the report is ready")
 
-    async with libais.aconnect() as cluster, cluster.leader("scheduler") as lead:
-        await lead.await_lost()
+    async with libais.aconnect() as cluster:
+        await cluster.lead("scheduler", schedule)
 
 A connection reconnects after a restart of the daemon, and reports what was lost.  Its errors are those of
 `libais.errors`, and also the matching built-in exceptions.  See docs/programming/python.md.
@@ -19,8 +19,8 @@ import contextlib
 import functools
 import os
 import weakref
-from collections.abc import Callable, Coroutine, Generator
-from typing import TYPE_CHECKING, Any, Literal, Self, Unpack, overload
+from collections.abc import Awaitable, Callable, Coroutine, Generator
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, overload
 
 from libais import clm, lck, quorum
 from libais._common.closing import Closing
@@ -28,6 +28,7 @@ from libais._common.finalizers import postponable_ending
 from libais._common.owners import current_owner
 from libais._common.sa_types import Name
 from libais.connection.base import Acquiring, Opening
+from libais.connection.leading import Candidate, Stop
 from libais.connection.locks import Leadership, Lock, await_lock
 from libais.connection.queues import Job, Queue, QueueOptions
 from libais.connection.session import Link, Loss, Session, all_sessions, close_unused_sessions, log
@@ -59,6 +60,8 @@ __all__ = [
     "aconnect",
     "connect",
 ]
+
+T = TypeVar("T")
 
 
 def connect(
@@ -236,6 +239,24 @@ class Connection(Closing):
         """Wait to become the leader for `name`, and publish `value`.  Raises the errors of `lock`."""
         return self._lead(name, value, timeout, self._owner())
 
+    def lead(
+        self,
+        name: str,
+        function: Callable[[Leadership], T],
+        value: Name | None = None,
+        stop: Stop | None = None,
+    ) -> T | None:
+        """Call `function(leadership)` whenever this program leads.  Return its result if it still leads then.
+
+        The program becomes a candidate again after a loss, a TimeoutError, a ConnectionError or an
+        OutcomeUnknownError, also in an exception group.  Other errors reach the caller.
+        value: see `leader`.
+        stop: an event that ends the wait for the leadership, so that this returns None.  It also makes
+        `leadership.held` false, but the program leads until the function has returned.
+        """
+        elect = functools.partial(self.leader, name, b"" if value is None else value)
+        return Candidate(self._session, name, stop).run(elect, function)
+
     def _lead(self, name: str, value: Name, timeout: float | None, owner: int) -> Leadership:
         def acquire(handle: lck.Handle, left: float | None) -> lck.Leadership:
             return handle._lead(name, value, left, owner, requested)
@@ -343,6 +364,17 @@ class AsyncConnection(Closing):
 
         try_once = functools.partial(self.blocking._lead, name, value, 0, owner)
         return Acquiring(lambda: await_lock(session, f"leader {name!r}", acquire, try_once, timeout))
+
+    async def lead(
+        self,
+        name: str,
+        function: Callable[[Leadership], Awaitable[T]],
+        value: Name | None = None,
+        stop: Stop | None = None,
+    ) -> T | None:
+        """See `Connection.lead`.  This awaits the function in the calling task.  A loss cancels nothing."""
+        elect = functools.partial(self.leader, name, b"" if value is None else value)
+        return await Candidate(self.blocking._session, name, stop).arun(elect, function)
 
     async def who_leads(self, name: str, timeout: float | None = None) -> Leader | None:
         """See `Connection.who_leads`."""

@@ -26,7 +26,6 @@ DEFAULTS = {"work_seconds": 0.1, "keep_seconds": 3600.0, "expiry_interval": 10.0
 BODY_BYTES_MAX = 4096
 TIMEOUT = 5.0
 """Seconds to wait for the cluster, or for a client's request."""
-RETRY_PAUSE = 0.5
 
 log = logging.getLogger("webapp")
 
@@ -43,43 +42,20 @@ class App:
     async def setting(self, name: str) -> float:
         return float(await self.settings.aget(name) or DEFAULTS[name])
 
-    async def work(self) -> None:
-        """Process jobs, one at a time."""
-        while True:
-            try:
-                # The worker opens the queue itself, because closing it returns an interrupted job at once.
-                async with await open_jobs(self.cluster) as jobs:
-                    async for job in jobs:
-                        await self.process(job)
-            except libais.CsException as error:
-                log.warning("a job was interrupted and will be delivered again: %s", error)
-                await asyncio.sleep(RETRY_PAUSE)
-
     async def process(self, job: Job) -> None:
         key, _, numbers = job.data.partition(b" ")
         seconds = await self.setting("work_seconds")
         log.info("started job %s, delivery %d", key.decode(), job.deliveries)
         await asyncio.sleep(seconds)  # stands for real work
-        try:
-            result = {"sum": sum(map(int, numbers.split())), "finished": time.time()}
-        except ValueError:
-            await job.anack()
-            return
+        result = {"sum": sum(map(int, numbers.split())), "finished": time.time()}
         # The job may run twice, so the first result stays.  It is stored before the job is acknowledged.
         await self.results.asetdefault(key.decode(), json.dumps(result).encode())
-        await job.aack()
 
-    async def lead(self, address: str) -> None:
-        """Delete old results whenever this copy is the leader."""
-        while True:
-            try:
-                async with self.cluster.leader("webapp", address) as lead:
-                    while True:
-                        await self.expire_results(lead)
-                        await lead.await_lost(await self.setting("expiry_interval"))
-            except libais.CsException as error:
-                log.warning("not leading: %s", error)
-                await asyncio.sleep(RETRY_PAUSE)
+    async def lead(self, lead: Leadership) -> None:
+        """Delete old results while this copy is the leader."""
+        while lead.held:
+            await self.expire_results(lead)
+            await lead.await_lost(await self.setting("expiry_interval"))
 
     async def expire_results(self, lead: Leadership) -> None:
         now = time.time()
@@ -140,7 +116,7 @@ async def open_jobs(cluster: libais.AsyncConnection) -> Queue:
     """Open the queue, waiting for the daemon and for quorum as long as necessary."""
     while True:
         try:
-            return await cluster.queue("webapp.jobs", max_deliveries=10)
+            return await cluster.queue("webapp.jobs", max_deliveries=10, max_backoff=1)
         except (TimeoutError, ConnectionError) as error:
             log.warning("waiting for the cluster: %s", error)
 
@@ -157,8 +133,8 @@ async def main(port: int) -> None:
             address = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
             log.info("serving on %s", address)
             async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(app.work())
-                tasks.create_task(app.lead(address))
+                tasks.create_task(app.jobs.aserve(app.process))
+                tasks.create_task(cluster.lead("webapp", app.lead, address))
 
 
 if __name__ == "__main__":

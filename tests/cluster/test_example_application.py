@@ -22,6 +22,9 @@ PROGRAM = ROOT / "libais/examples/webapp.py"
 TIMEOUT = 60.0
 POLL = 0.1
 
+UNHANDLED = re.compile(r"(?<!has failed\n)(?<!\n\n)Traceback")
+"""Any traceback but that of a failed job, which `aserve` logs with its causes."""
+
 
 class Copy:
     """One process of the application."""
@@ -141,7 +144,7 @@ def test_every_job_is_done_and_leaders_never_overlap(tmp_path: Path) -> None:
         tokens = [token for _, token in sorted(one for copy in everyone for one in copy.passes())]
         assert tokens == sorted(tokens), "a leader acted after its successor had begun"
         assert len(set(tokens)) >= 4
-        assert not [copy.log() for copy in everyone if "Traceback" in copy.log()]
+        assert not [copy.log() for copy in everyone if UNHANDLED.search(copy.log())]
 
 
 @pytest.mark.tier("all")
@@ -213,7 +216,7 @@ def test_a_fatal_job_blocks_no_other_and_a_slow_job_runs_once(tmp_path: Path) ->
             wait_until(lambda: restart_victims() or dead.counts().waiting, TIMEOUT, "a dead letter", POLL)
             assert dead.get(TIMEOUT).data == f"{fatal[0]} 0".encode()
         assert [copy.process.poll() for copy in running] == [None] * 3
-        assert not [copy.log() for copy in everyone if "Traceback" in copy.log()]
+        assert not [copy.log() for copy in everyone if UNHANDLED.search(copy.log())]
 
 
 @pytest.mark.tier("all")

@@ -16,8 +16,8 @@ from tests.harness.config_file import Settings
 from tests.harness.inside import bound_to, inside
 from tests.harness.node import TIMEOUT
 from tests.harness.pages import ROOT, blocks
+from tests.harness.shared.cluster.lck import take_away
 from tests.harness.shared.cluster.manual_examples import without_stand_ins
-from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -130,20 +130,16 @@ def test_leader_loop_becomes_a_candidate_again_after_a_stopped_change(cluster):
     tokens = []
 
     def schedule():
-        connection, lead = names["cluster"], names["lead"]
-        tokens.append(lead.number)
+        connection = names["cluster"]
+        tokens.append(connection.who_leads("scheduler").number)
         if len(tokens) > 1:
-            lead.release()
-            return
-        leader = connection.who_leads("scheduler")
-        with lck.Handle() as operator:
-            operator.free("scheduler", leader.node, leader.pid)
-        wait_until(lambda: lead._lock._lost, TIMEOUT, "the loss of the leadership")
+            raise SystemExit
+        take_away("scheduler")
         connection.kv.put("plan", "stale")
         pytest.fail("the write has passed")
 
     names = {"schedule": schedule}
-    with inside(cluster[1]):
+    with inside(cluster[1]), pytest.raises(SystemExit):
         exec(without_stand_ins(example("locks.md", "schedule()")), names)
     assert tokens[0] < tokens[1]
 
