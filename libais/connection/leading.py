@@ -33,7 +33,7 @@ class Candidate:
     def __init__(self, session: Session, name: str, stop: Stop | None) -> None:
         self._signal = session.lock_losses
         self._name = name
-        self._is_stopped = (lambda: False) if stop is None else stop.is_set
+        self._is_stopped: Callable[[], bool] = (lambda: False) if stop is None else stop.is_set
         self._outer_locks = held_locks.of_caller()
 
     def run(self, elect: Callable[[], Leadership], function: Callable[[Leadership], T]) -> T | None:

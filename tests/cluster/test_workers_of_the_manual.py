@@ -15,7 +15,7 @@ from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0
 
-WORKER = re.compile(r"^\s*(while not stopping|(async )?for (job|first) in )", re.M)
+WORKER = re.compile(r"^\s*(while not stopping|(async )?for (job|first) in )|\.a?serve\(", re.M)
 
 PRELUDE = """
 import asyncio, pathlib, sys, time
