@@ -37,7 +37,10 @@ PATTERN_BYTES_MAX: Final = 65536
 """The maximum total size of an event's patterns or a subscription's filters."""
 
 EVENT_ID_LOST: Final = 1
-"""The id of the notice that events were dropped because the client read too slowly (SA_EVT_EVENTID_LOST)."""
+"""The id of the notice that the client may have missed events (SA_EVT_EVENTID_LOST)."""
+
+LOST_IN_PARTITION: Final = 0
+"""The `publisher_node` of that notice after a merge.  After an overflow, it is the client's own node."""
 
 EVENT_ID_RESERVED_MAX: Final = 1000
 """Ids up to this one are reserved, and are never given to a published event."""
@@ -160,7 +163,11 @@ class EvtPublishRequest(NamedTuple):
 
 
 class EvtPublishResponse(NamedTuple):
-    """The response to PUBLISH.  The `reserved` ids after `event_id` are reserved for this connection."""
+    """The response to PUBLISH.  The `reserved` ids after `event_id` are reserved for this connection.
+
+    They replace its previous reserve, unless `reserved` is 0.  The daemon slows a publisher by delaying this
+    response or that to LIMIT_GET, so a client must wait for one of them after 256 KiB of events.
+    """
 
     id: WideI32
     size: WideI32

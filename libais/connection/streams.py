@@ -12,6 +12,7 @@ from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Finally
 from aisexec_ipc._collector import refuse_if_interrupting
 from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.evt import LOST_IN_PARTITION
 from libais import cpg, evt
 from libais._common import send_check
 from libais._common.call_thread import Part
@@ -20,6 +21,7 @@ from libais._common.closing import Closing
 from libais._common.finalizers import postponable_write
 from libais._common.handle import ServiceHandle
 from libais._common.held_locks import held_locks
+from libais._common.sa_types import encode
 from libais._common.timeouts import Countdown, check_seconds
 from libais.connection.base import Named
 from libais.connection.session import DISCONNECTED, DISCONNECTION, H, Link, Loss, R, Session, in_python_terms
@@ -169,7 +171,7 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
     @postponable_write
     def publish(
         self,
-        data: Buffer = b"",
+        data: str | Buffer = b"",
         patterns: str | bytes | Iterable[str | bytes] = (),
         *,
         timeout: float | None = None,
@@ -193,7 +195,7 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
     @with_callers_locks
     async def apublish(
         self,
-        data: Buffer = b"",
+        data: str | Buffer = b"",
         patterns: str | bytes | Iterable[str | bytes] = (),
         *,
         timeout: float | None = None,
@@ -249,15 +251,17 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
 
     def _on_event(self, event: evt.Event | evt.Opened) -> None:
         assert isinstance(event, evt.Event)  # the channel is not opened with open_async
-        if event.lost:
-            self._link.session.report(Loss("events", self.name, "the program did not read them in time"))
-        else:
+        if not event.lost:
             self._unread.append(event)
+        elif event.publisher_node == LOST_IN_PARTITION:
+            self._link.session.report(Loss("events", self.name, "the cluster was partitioned"))
+        else:
+            self._link.session.report(Loss("events", self.name, "the program did not read them in time"))
 
 
 def _outgoing(
     what: str,
-    data: Buffer,
+    data: str | Buffer,
     patterns: str | bytes | Iterable[str | bytes],
     timeout: float | None,
     attributes: dict[str, Any],
@@ -308,16 +312,17 @@ class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]
         return None if isinstance(event, cpg.TotemChange) else event
 
     @postponable_write
-    def send(self, data: Buffer, timeout: float | None = None) -> None:
-        """Send a message to all members, including this one.
+    def send(self, data: str | Buffer, timeout: float | None = None) -> None:
+        """Send a message to all members, including this one.  Text is encoded as UTF-8.
 
         Raises ConnectionError if the daemon exits during the call; the message may have been sent.
         """
         check_seconds(timeout)
+        message = encode(data) if isinstance(data, str) else data
         link = self._link
         ready = None if held_locks.of_caller() else link._ready
-        if ready is None or not ready[0]._try_mcast(data):
-            self._send_waiting(lambda handle: handle.mcast_joined(data), timeout)
+        if ready is None or not ready[0]._try_mcast(message):
+            self._send_waiting(lambda handle: handle.mcast_joined(message), timeout)
         elif ready[0]._connection.needs_flush:
             self._send_waiting(lambda _: ready[0]._flush(), timeout)  # a newer handle lacks the message
 
@@ -331,11 +336,12 @@ class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]
         )
 
     @with_callers_locks
-    async def asend(self, data: Buffer, timeout: float | None = None) -> None:
+    async def asend(self, data: str | Buffer, timeout: float | None = None) -> None:
         """See `send`."""
         check_seconds(timeout)
         what = f"sending to {self._what}"
-        await arun_change(what, functools.partial(self._asend, what, data, timeout))
+        message = encode(data) if isinstance(data, str) else data
+        await arun_change(what, functools.partial(self._asend, what, message, timeout))
 
     async def _asend(self, what: str, data: Buffer, timeout: float | None) -> None:
         link = self._link

@@ -80,7 +80,7 @@ OpenedCallback = Callable[["Handle", Opened], object]
 
 def publish(
     channel: Name,
-    data: Buffer = b"",
+    data: str | Buffer = b"",
     patterns: str | bytes | Iterable[str | bytes] = (),
     *,
     retry_for: float = 10.0,

@@ -78,7 +78,7 @@ class Channel(Closing):
     @change
     def publish(
         self,
-        data: Buffer = b"",
+        data: str | Buffer = b"",
         patterns: str | bytes | Iterable[str | bytes] = (),
         *,
         priority: int = EvtPriority.LOWEST,
@@ -87,7 +87,8 @@ class Channel(Closing):
     ) -> int:
         """Publish an event to all matching subscribers in the cluster, and return its id (saEvtEventPublish).
 
-        data: at most 65,536 bytes.
+        The call may wait briefly while a subscriber catches up with a burst.
+        data: at most 65,536 bytes.  Text is encoded as UTF-8.
         patterns: one or more strings that subscribers' filters are matched against.
         priority: 0 (delivered first) to 3 (delivered last).
         retention_time: seconds for which the event is kept for later subscribers; None means indefinitely.
@@ -103,7 +104,7 @@ class Channel(Closing):
     @change
     async def apublish(
         self,
-        data: Buffer = b"",
+        data: str | Buffer = b"",
         patterns: str | bytes | Iterable[str | bytes] = (),
         *,
         priority: int = EvtPriority.LOWEST,

@@ -54,7 +54,7 @@ class OutgoingEvent:
 
     def __init__(
         self,
-        data: Buffer,
+        data: str | Buffer,
         patterns: str | bytes | Iterable[str | bytes],
         *,
         priority: int = _LOWEST,
@@ -65,7 +65,9 @@ class OutgoingEvent:
         """Not 0 once the event has been sent.  It is then never sent again."""
         self.sender: Sender | None = None
         """Set if the event has been sent without a response."""
-        self.data = data = data if type(data) is bytes else as_bytes(data, PUBLISH_CALL)
+        if type(data) is not bytes:
+            data = encode(data) if isinstance(data, str) else as_bytes(data, PUBLISH_CALL)
+        self.data = data
         if len(data) > EVENT_DATA_MAX:
             raise TooBigError(f"{PUBLISH_CALL}: {len(data)} bytes, limit {EVENT_DATA_MAX}")
         if not 0 <= priority <= _LOWEST:

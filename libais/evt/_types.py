@@ -74,7 +74,7 @@ class Event:
 
     @property
     def lost(self) -> bool:
-        """True if this is a notice that events were dropped because the program read too slowly."""
+        """True if this is a notice of missed events: the program read too slowly, or a partition healed."""
         return self.event_id == EVENT_ID_LOST
 
 

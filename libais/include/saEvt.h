@@ -52,7 +52,7 @@ typedef SaUint8T SaEvtChannelOpenFlagsT;
 typedef SaUint64T SaEvtEventIdT;
 
 #define SA_EVT_EVENTID_NONE 0 /* the event has not been published */
-#define SA_EVT_EVENTID_LOST 1 /* reports that events were dropped because the program was too slow */
+#define SA_EVT_EVENTID_LOST 1 /* reports missed events: the program was too slow, or a partition healed */
 
 /* The pattern of the SA_EVT_EVENTID_LOST event. The pattern includes the terminating NUL. */
 #define SA_EVT_LOST_EVENT "SA_EVT_LOST_EVENT_PATTERN"

@@ -38,6 +38,8 @@ LAYOUTS: Final[dict[int, tuple[Layout[Any], ...]]] = {
     Function.STATE: (codec.EVT_STATE, codec.EVT_CHANNEL, codec.EVT_PAST),
     Function.RETAINED: (codec.EVT_PART, codec.EVT_RETAINED, evt.EVT_EVENT),
     Function.FORGET: (codec.EVT_IDS,),
+    Function.SLOW: (codec.EVT_NAMED,),
+    Function.RESUME: (codec.EVT_NAMED,),
 }
 """The layouts that each message starts with, by function number."""
 
@@ -103,6 +105,8 @@ def _messages() -> list[bytes]:
         codec.pack_state(
             messages.State(5, [KnownChannel(key, True, True), KnownChannel(other, False, False, True)], 9)
         ),
+        codec.pack_channel_message(messages.Slow(key)),
+        codec.pack_channel_message(messages.Resume(key)),
         codec.pack_channel_message(messages.Unlink(0, key)),
         codec.pack_channel_message(messages.Release(key)),
     ]

@@ -20,6 +20,10 @@ Merging
 4. Retained events are united (retained.py). If the members' digests differ, the lowest node for each digest
    sends its tombstones and then its events, while the service is already in use. Each event keeps its
    remaining retention time, and subscribers get those that are new to their node.
+5. Other events are not repeated. A subscriber gets a lost-event notice if a member from another partition
+   reports its channel.
+
+Publishers are slowed while a subscriber is behind: see slowing.py.
 
 Invariants
 ----------

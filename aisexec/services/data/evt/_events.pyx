@@ -13,6 +13,7 @@ from libc.string cimport memcmp, memcpy, memset
 from aisexec.services.data.evt.events import Event
 from aisexec.services.data.evt.codec import Function
 from aisexec.services.data.evt.messages import SERVICE
+from aisexec.services.data.evt.connection import Pace
 from aisexec.services.data.evt.connections import AVAILABLE, TAKEN_BYTES_MAX
 from aisexec.services.data.evt.queue import ENTRY_SIZE, Waiting
 from aisexec.services.base.messages import exec_id
@@ -95,6 +96,7 @@ cdef int EXACT = int(evt_layouts.EvtFilterType.EXACT)
 cdef Py_ssize_t ENTRY = ENTRY_SIZE
 cdef Py_ssize_t TAKEN_MAX = TAKEN_BYTES_MAX
 cdef bytes NOTICE = AVAILABLE
+cdef object KEEPING_UP = Pace.KEEPING_UP
 cdef object new_event = Event.__new__
 cdef object new_tuple = tuple.__new__
 
@@ -122,11 +124,13 @@ cdef class EventRequests:
     cdef object context
     cdef object connections
     cdef object fallback
+    cdef dict slowed
 
     def __init__(self, context, connections, fallback):
         self.context = context
         self.connections = connections
         self.fallback = fallback
+        self.slowed = connections.slowing.channels
 
     def __call__(self, client, message):
         if not self.publish(client[0], message):
@@ -151,8 +155,12 @@ cdef class EventRequests:
         channel = conn.opens.get(request.channel)
         if channel is None or not <long>channel.flags & PUBLISHER or not is_valid(&request.event, tail, size):
             return False
+        if request.id == ANSWERED and (self.slowed or conn.slowed_events):
+            return False
         if not conn.ids.use(request.event.event_id):
             return False
+        if self.slowed and channel.channel in self.slowed:
+            self.connections.slowing.on_published(conn, channel.channel)
         sent = self.context.multicast((self.packed(<tuple>channel.channel, &request.event, tail, size),))
         if request.id == ANSWERED:
             self.answer(client, request.event.event_id, OK if sent else TRY_AGAIN)
@@ -240,7 +248,7 @@ cdef class EventMessages:
         return self.last
 
     cdef int offer(self, channel, event) except -1:
-        """Queue an event like `Connections.offer`, and fall back to that method when a limit is near."""
+        """Queue an event like `Connections.offer`, and fall back to that method from half of a limit."""
         cdef object conn = channel.conn
         cdef object queue = conn.queue
         cdef object budget = queue.budget
@@ -249,8 +257,8 @@ cdef class EventMessages:
         cdef Py_ssize_t events = queue.events
         cdef Py_ssize_t waiting = event.waiting
         cdef Py_ssize_t cost = budget.used + ENTRY + (0 if waiting else size)
-        if (channel.seen or events >= <Py_ssize_t>queue.events_max or cost > <Py_ssize_t>budget.limit
-                or (events and <Py_ssize_t>queue.bytes + size > <Py_ssize_t>queue.bytes_max)):
+        if (channel.seen or 2 * (events + 1) >= <Py_ssize_t>queue.events_max or cost > <Py_ssize_t>budget.limit
+                or 2 * (<Py_ssize_t>queue.bytes + size) >= <Py_ssize_t>queue.bytes_max):
             self.connections.offer(channel, event, retained=False, late=False)
             return 0
         subscription = matching(<dict>channel.subscriptions, <list>event.patterns)
@@ -330,6 +338,7 @@ cdef class EventTaking:
         cdef const Take *request
         cdef object conn = self.connections.by_client.get(client[0])
         cdef list taken
+        cdef bytes response
         if conn is None or len(<bytes?>message) < <Py_ssize_t>sizeof(Take):
             self.fallback(client, message)
             return
@@ -337,7 +346,10 @@ cdef class EventTaking:
         taken = take(conn.queue, request.events, min(<Py_ssize_t>request.bytes, TAKEN_MAX))
         conn.notified = False
         self.connections.notify(conn)
-        self.context.respond(client[0], packed(taken))
+        response = packed(taken)
+        self.context.respond(client[0], response)
+        if conn.pace is not KEEPING_UP:
+            self.connections.slowing.on_fetched(conn, len(taken), len(response))
 
 
 cdef list take(queue, Py_ssize_t events, Py_ssize_t size):

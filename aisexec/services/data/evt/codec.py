@@ -21,6 +21,8 @@ from aisexec.services.data.evt.messages import (
     Open,
     Publish,
     Release,
+    Resume,
+    Slow,
     State,
     Unlink,
 )
@@ -42,6 +44,8 @@ class Function(IntEnum):
     STATE = 6
     RETAINED = 7
     FORGET = 8
+    SLOW = 9
+    RESUME = 10
 
 
 IDS_PER_MESSAGE: Final = 4096
@@ -58,7 +62,7 @@ class EvtPublish(NamedTuple):
 
 
 class EvtNamed(NamedTuple):
-    """The layout that OPEN, RELEASE, UNLINK and CLEAR share. Unused fields are zero."""
+    """The layout that OPEN, RELEASE, UNLINK, CLEAR, SLOW and RESUME share. Unused fields are zero."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     token: U64
@@ -146,7 +150,7 @@ def unpack_publish(message: bytes) -> Publish:
 
 
 def pack_channel_message(message: ChannelMessage) -> bytes:
-    """Encode an Open, Release, Unlink or Clear."""
+    """Encode a message about one channel."""
     token, event_id, create = 0, 0, False
     match message:
         case Open(token, channel_name, create):
@@ -157,6 +161,10 @@ def pack_channel_message(message: ChannelMessage) -> bytes:
             function = Function.UNLINK
         case Clear(token, key, event_id):
             function = Function.CLEAR
+        case Slow(key):
+            function = Function.SLOW
+        case Resume(key):
+            function = Function.RESUME
     header, name = _header(function, EVT_NAMED.size), SaName(len(key.name), key.name)
     return EVT_NAMED.pack(EvtNamed(header, token, event_id, key.generation, create, name))
 
@@ -186,6 +194,14 @@ def unpack_unlink(message: bytes) -> Unlink:
 def unpack_clear(message: bytes) -> Clear:
     named, key = _unpack_named(message)
     return Clear(named.token, key, named.event_id)
+
+
+def unpack_slow(message: bytes) -> Slow:
+    return Slow(_unpack_named(message)[1])
+
+
+def unpack_resume(message: bytes) -> Resume:
+    return Resume(_unpack_named(message)[1])
 
 
 def pack_ids(message: Expire | Forget) -> bytes:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable
+from enum import Enum, auto
 from typing import Final
 
 from aisexec.services.base.service import Client
@@ -14,8 +16,22 @@ from aisexec_ipc.layouts.evt import EVENT_ID_LOST
 
 RESERVE_FIRST: Final = 16
 RESERVE_GROWTH: Final = 16
-RESERVE_MAX: Final = 16_384
-"""A client's reserve of event ids starts at RESERVE_FIRST and grows by RESERVE_GROWTH up to this size."""
+RESERVE_MAX: Final = 4096
+"""A client's reserve of event ids starts at RESERVE_FIRST and grows by RESERVE_GROWTH up to this size.
+
+The reserve limits the events that a client can send before it is slowed.
+"""
+
+
+class Pace(Enum):
+    """How a client reads its events, which decides whether it may slow publishers. See `slowing`."""
+
+    NEVER_READ = auto()
+    KEEPING_UP = auto()
+    BEHIND = auto()
+    """Its queue has been half full, and not empty since. Only such a client slows publishers."""
+    TOO_SLOW = auto()
+    """Slowing the publishers has not helped. This lasts until its queue is empty."""
 
 
 class OpenChannel:
@@ -68,6 +84,15 @@ class IdReserve:
         self._size = min(max(RESERVE_FIRST, self._size * RESERVE_GROWTH), RESERVE_MAX)
         return first, len(self.left)
 
+    def cut(self) -> int:
+        """Keep only the next id, let the reserve grow again from there, and return the number of ids left.
+
+        One id must stay, because a response that reserves none tells the client to keep its old reserve.
+        """
+        self.left = self.left[:1]
+        self._size = 1
+        return len(self.left)
+
 
 class Connection:
     """The state of one client connection."""
@@ -83,8 +108,15 @@ class Connection:
         """True if the client was notified of queued events and has not fetched them yet."""
         self.lost = 0
         self.ids = IdReserve()
+        self.pace = Pace.NEVER_READ
+        self.slowed_events: Counter[ChannelKey] = Counter()
+        """The events that the client has published on slowed channels since it last waited for that."""
         self._budget = budget
         self._notice = notice
+
+    def shares_process(self, other: Connection) -> bool:
+        """Return whether both belong to one process. All processes outside our PID namespace have pid 0."""
+        return other is self or other.client.pid == self.client.pid != 0
 
     def subscribe(self, channel: OpenChannel, subscription: int, filters: Filters) -> bool:
         """Add a subscription. Return False if it would exceed evt.clients_bytes."""
@@ -111,28 +143,36 @@ class Connection:
     def close(self, channel: OpenChannel) -> None:
         """Close a channel handle, dropping its subscriptions and queued events."""
         del self.opens[channel.number]
+        del self.slowed_events[channel.channel]
         self.queue.change(lambda waiting: None if waiting.open is channel else waiting)
         self._budget.release(sum(map(_size, channel.subscriptions.values())))
         self._budget.release(ENTRY_SIZE * len(channel.seen))
         channel.subscriptions.clear()
         channel.seen.clear()
 
-    def offer(self, channel: OpenChannel, event: Event, *, retained: bool, late: bool) -> None:
-        """Queue an event if a subscription matches it.
+    def offer(self, channel: OpenChannel, event: Event, *, retained: bool, late: bool) -> bool:
+        """Queue an event if a subscription matches it. Return False if the handle does not want it.
 
         `retained` means that the event is in the retention store; `late`, that it is replayed from there.
         """
         if event.id in channel.seen:
-            return
+            return False
         subscription = channel.match(event)
         if subscription is None:
-            return
+            return False
         if retained:
             channel.seen.add(event.id)
             self._budget.used += ENTRY_SIZE
         lost = self.queue.add(Waiting(channel, subscription, event), retained=late)
         if lost:
             self._lose(lost)
+        return True
+
+    def warn(self, channel: OpenChannel, subscription: int, notice: Event) -> None:
+        """Queue a lost-event notice for a handle, unless it has one."""
+        if not channel.warned:
+            channel.warned = True
+            self.queue.add_notice(Waiting(channel, subscription, notice))
 
     def take(self, events: int, size: int) -> list[Waiting]:
         """Dequeue events as `Queue.take` does, and note which lost-event notices were among them."""
@@ -152,10 +192,8 @@ class Connection:
         """Count lost events, and queue a notice for each affected handle that has none yet."""
         for waiting in lost:
             self.lost += 1
-            channel = waiting.open
-            if not channel.warned:
-                channel.warned = True
-                self.queue.add_notice(Waiting(channel, waiting.subscription, self._notice()))
+            if not waiting.open.warned:
+                self.warn(waiting.open, waiting.subscription, self._notice())
         self._mark_undelivered(lost)
 
     def _mark_undelivered(self, dropped: Iterable[Waiting]) -> None:

@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from aisexec.services.base.service import Client, Context
-from aisexec.services.data.evt.connection import Connection, OpenChannel
+from aisexec.services.data.evt.connection import Connection, OpenChannel, Pace
 from aisexec.services.data.evt.events import Event, Filters, lost_notice
 from aisexec.services.data.evt.limits import EvtLimits
 from aisexec.services.data.evt.messages import ChannelKey
 from aisexec.services.data.evt.queue import Budget, Waiting
 from aisexec.services.data.evt.retained import RetainedEvents
+from aisexec.services.data.evt.slowing import Slowing
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import pack_response
 from aisexec_ipc.layouts.evt import (
     EVT_DELIVERY,
     EVT_TAKE_RESPONSE,
+    LOST_IN_PARTITION,
     EvtDelivery,
     EvtNotice,
     EvtRequest,
@@ -41,6 +43,7 @@ class Connections:
         self.listening: defaultdict[ChannelKey, dict[OpenChannel, None]] = defaultdict(dict)
         """For each channel, the handles that have at least one subscription."""
         self.budget = Budget(limits.clients_bytes)
+        self.slowing = Slowing(context)
         self.limits = limits
         self.lost = 0
         """The number of events lost by clients that have since disconnected."""
@@ -63,6 +66,7 @@ class Connections:
         """Remove a connection, and return the channels that it had open."""
         conn = self.by_client.pop(client.id)
         self.lost += conn.lost
+        self.slowing.on_disconnected(conn)
         conn.queue.change(lambda _: None)  # otherwise each close would search all events for its own
         return [self.close(channel) for channel in list(conn.opens.values())]
 
@@ -79,6 +83,7 @@ class Connections:
         """Close a channel handle, and return the channel's key."""
         self._stop_listening(channel)
         channel.conn.close(channel)
+        self.slowing.on_shrunk(channel.conn)
         self._opens[channel.channel] -= 1
         assert self._opens[channel.channel] >= 0, "a channel handle was closed twice"
         if not self._opens[channel.channel]:
@@ -98,6 +103,7 @@ class Connections:
     def unsubscribe(self, channel: OpenChannel, subscription: int) -> None:
         """Remove a subscription, which must exist."""
         channel.conn.unsubscribe(channel, subscription)
+        self.slowing.on_shrunk(channel.conn)
         if not channel.subscriptions:
             self._stop_listening(channel)
 
@@ -115,6 +121,14 @@ class Connections:
         for channel in self.listening.get(key, ()):
             channel.conn.forget(channel, event_id)
 
+    def warn_of_partition(self, keys: Iterable[ChannelKey]) -> None:
+        """Tell the subscribers of these channels that they may have missed another partition's events."""
+        for key in keys:
+            for channel in self.listening.get(key, ()):
+                notice = lost_notice(LOST_IN_PARTITION, self._context.wall_time)
+                channel.conn.warn(channel, next(iter(channel.subscriptions)), notice)
+                self.notify(channel.conn)
+
     def take(self, conn: Connection, events: int, size: int) -> None:
         """Answer a client's request for queued events."""
         taken = conn.take(events, min(size, TAKEN_BYTES_MAX))
@@ -124,10 +138,19 @@ class Connections:
         length = EVT_TAKE_RESPONSE.size + sum(map(len, parts))
         head = EvtTakeResponse(EvtRequest.EVENTS_TAKE, length, CsError.OK, len(taken))
         self._context.respond(conn.client.id, b"".join((EVT_TAKE_RESPONSE.pack(head), *parts)))
+        self.slowing.on_fetched(conn, len(taken), length)
 
     def offer(self, channel: OpenChannel, event: Event, *, retained: bool, late: bool) -> None:
-        channel.conn.offer(channel, event, retained=retained, late=late)
-        self.notify(channel.conn)
+        conn = channel.conn
+        lost_before = conn.lost
+        is_wanted = conn.offer(channel, event, retained=retained, late=late)
+        self.notify(conn)
+        if conn.pace is Pace.NEVER_READ or not is_wanted:
+            return
+        if conn.lost > lost_before:
+            self.slowing.on_overflow(conn)
+        elif conn.queue.is_filling:
+            self.slowing.on_filling(channel)
 
     def notify(self, conn: Connection) -> None:
         if not conn.notified and conn.queue:

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import ClassVar
 
 from aisexec.config.types.options import ExecutiveOptions
+from aisexec.services.base.exit import Stage
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import Client, Context, Message, Request, Service
 from aisexec.services.data.evt import codec
@@ -51,6 +52,7 @@ class Evt(Service):
         self.channels = Channels()
         self.retained = RetainedEvents(EVT_TOMBSTONES_MAX)
         self.connections = Connections(context, read_limits(context.map), self.retained)
+        self._slowing = self.connections.slowing
         self._calls = EvtRequests(context, self.channels, self.retained, self.connections)
         self._expiry = Expiry(context, self.retained)
         self._transfer = Transfer(context, self.retained)
@@ -88,6 +90,10 @@ class Evt(Service):
         """Read the limits again. Connected clients keep their old queue limits."""
         self.connections.set_limits(read_limits(self.context.map))
 
+    def advance_exit(self, stage: Stage) -> None:
+        if stage is Stage.WRITING:  # clients may go on publishing throughout the earlier stages
+            self._slowing.on_exit()
+
     # ------------------------------------------------------------- clients
 
     def requests(self) -> Mapping[int, Request]:
@@ -122,6 +128,8 @@ class Evt(Service):
             Function.STATE: Message(self._on_state, EVT_STATE.size),
             Function.RETAINED: Message(self._on_retained, EVT_PART.size),
             Function.FORGET: Message(self._on_forget, EVT_IDS.size),
+            Function.SLOW: Message(self._on_slow, EVT_NAMED.size),
+            Function.RESUME: Message(self._on_resume, EVT_NAMED.size),
         }
 
     def _on_publish(self, nodeid: int, message: bytes) -> None:
@@ -200,6 +208,14 @@ class Evt(Service):
         if nodeid == self.context.nodeid:
             self._expiry.on_delivered()
 
+    def _on_slow(self, nodeid: int, message: bytes) -> None:
+        slow = codec.unpack_slow(message)
+        if slow.channel in self.channels:
+            self._slowing.on_message(nodeid, slow)
+
+    def _on_resume(self, nodeid: int, message: bytes) -> None:
+        self._slowing.on_message(nodeid, codec.unpack_resume(message))
+
     def _remove_events(self, event_ids: Iterable[int]) -> None:
         for event_id in event_ids:
             kept = self.retained.remove(event_id)
@@ -213,6 +229,7 @@ class Evt(Service):
         if self.channels.quorate_ring == self._ring_seq:
             self.channels.quorate_ring = self.context.newest_quorum.of(self._ring_seq)
         self._synchronised = False
+        self._slowing.pause()
 
     def on_quorum_changed(self) -> None:
         """Record a quorate ring: its channel table takes precedence in a later merge."""
@@ -241,12 +258,14 @@ class Evt(Service):
         for key in self.channels.replace(self._exchange.merged):
             self.retained.drop_channel(key)
         self._donors = self._exchange.donors()
+        self.connections.warn_of_partition(self._exchange.channels_of_other_partitions(self.context.nodeid))
 
     def on_synchronised(self) -> None:
         """Resume service, and start sending retained events if this node is a donor."""
         self._synchronised = True
         self.on_quorum_changed()
         self._calls.resume()
+        self._slowing.resume()
         self._expiry.resume()
         if self.context.nodeid in self._donors:
             self._transfer.start()
@@ -276,10 +295,16 @@ class Evt(Service):
 
     @property
     def wants_token(self) -> bool:
-        return self._calls.wants_token or self._transfer.waits_for_room or self._expiry.wants_token
+        return (
+            self._slowing.wants_token
+            or self._calls.wants_token
+            or self._transfer.waits_for_room
+            or self._expiry.wants_token
+        )
 
     def on_token_passed(self) -> None:
         if self.wants_token:
+            self._slowing.announce()
             self._calls.release_unused()
             self._transfer.send_next()
             self._expiry.expire_due()

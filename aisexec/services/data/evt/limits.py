@@ -29,6 +29,9 @@ EVT_CHANNEL_TOMBSTONES_MAX: Final = 256
 EVT_PART_BYTES: Final = 32 * 1024
 """Target size in bytes of a STATE or RETAINED message. The last entry may exceed it."""
 
+QUEUE_STRETCH: Final = 8
+"""The factor on the limits of a queue whose subscriber slows publishers, for the events already under way."""
+
 
 class EvtLimits(NamedTuple):
     """The configurable limits. Each field is named after its key in section evt."""

@@ -62,7 +62,19 @@ class Clear(NamedTuple):
     event_id: int
 
 
-ChannelMessage = Open | Release | Unlink | Clear
+class Slow(NamedTuple):
+    """Asks the other nodes to slow their publishers on a channel, until `Resume` or a synchronisation."""
+
+    channel: ChannelKey
+
+
+class Resume(NamedTuple):
+    """Withdraws the sender's `Slow`. Both need LEVEL_2_1_0."""
+
+    channel: ChannelKey
+
+
+ChannelMessage = Open | Release | Unlink | Clear | Slow | Resume
 
 
 class Expire(NamedTuple):

@@ -54,6 +54,8 @@ class Queue:
         self.budget = budget
         self.events_max = events_max
         self.bytes_max = bytes_max
+        self.stretch = 1
+        """The factor on both limits."""
         # Two lanes for each priority: replayed events, then live ones.
         self.lanes: tuple[deque[Waiting], ...] = tuple(deque() for _ in range(2 * (EvtPriority.LOWEST + 1)))
         self.events = 0
@@ -61,6 +63,16 @@ class Queue:
 
     def __len__(self) -> int:
         return sum(map(len, self.lanes))
+
+    @property
+    def is_filling(self) -> bool:
+        """True from half of either limit."""
+        return 2 * self.events >= self.events_max or 2 * self.bytes >= self.bytes_max
+
+    @property
+    def is_short(self) -> bool:
+        """True up to a quarter of both limits."""
+        return 4 * self.events <= self.events_max and 4 * self.bytes <= self.bytes_max
 
     def add(self, waiting: Waiting, *, retained: bool) -> list[Waiting]:
         """Append an entry to its priority, and return the entries lost for lack of room.
@@ -71,9 +83,10 @@ class Queue:
         event = waiting.event
         size = len(event.body)
         lost = []
-        while not retained and (
-            self.events >= self.events_max or (self.events and self.bytes + size > self.bytes_max)
-        ):
+        # A queue that was stretched drops only what the new entry needs, and not all its excess at once.
+        events_max = max(self.events_max * self.stretch, self.events)
+        bytes_max = max(self.bytes_max * self.stretch, self.bytes)
+        while not retained and (self.events >= events_max or (self.events and self.bytes + size > bytes_max)):
             victim = self._drop_below(event.priority)
             lost.append(victim or waiting)
             if victim is None:

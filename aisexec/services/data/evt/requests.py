@@ -263,22 +263,28 @@ class EvtRequests:
     # ------------------------------------------------------------- events
 
     def _on_publish(self, conn: Connection, message: bytes) -> None:
-        """Publish an event and answer at once: its id is allocated locally."""
+        """Publish an event and answer before its delivery: its id is allocated locally."""
         request = EVT_PUBLISH_REQUEST.unpack(message)
         channel = conn.opens.get(request.channel)
         error = CsError.BAD_HANDLE if channel is None else self._may_publish(channel, request.event)
         event_id, reserved = request.event.event_id, 0
+        slowing = self.connections.slowing
         if channel is not None and error is CsError.OK:
             if not event_id:
                 event_id, reserved = conn.ids.renew(self.ids, self.context.wall_time)
             elif not conn.ids.use(event_id):
                 raise BadMessageError(f"event id {event_id} is not reserved for this client")
-            if not self._multicast_event(channel.channel, event_id, request.event, message):
+            if not self._multicast_event(channel, event_id, request.event, message):
                 error = CsError.TRY_AGAIN
+            elif slowing.must_wait(conn):
+                reserved = conn.ids.cut()
         response = EvtPublishResponse(
             EvtRequest.PUBLISH, EVT_PUBLISH_RESPONSE.size, error, event_id, reserved
         )
-        self.context.respond(conn.client.id, EVT_PUBLISH_RESPONSE.pack(response))
+        if error is CsError.OK:
+            slowing.respond(conn, EVT_PUBLISH_RESPONSE.pack(response))
+        else:
+            self.context.respond(conn.client.id, EVT_PUBLISH_RESPONSE.pack(response))
 
     def _on_publish_silently(self, conn: Connection, message: bytes) -> None:
         """Publish an event without a response.
@@ -294,7 +300,7 @@ class EvtRequests:
             error = self._may_publish(channel, event)
             if error is not CsError.OK:
                 raise BadMessageError(f"PUBLISH_SILENTLY with an invalid event: {error.name}")
-            self._multicast_event(channel.channel, event.event_id, event, message)
+            self._multicast_event(channel, event.event_id, event, message)
 
     def _may_publish(self, channel: OpenChannel, event: EvtEvent) -> CsError:
         if not channel.flags & PUBLISHER:
@@ -315,7 +321,7 @@ class EvtRequests:
             return CsError.NO_RESOURCES
         return CsError.OK
 
-    def _multicast_event(self, key: ChannelKey, event_id: int, event: EvtEvent, request: bytes) -> bool:
+    def _multicast_event(self, channel: OpenChannel, event_id: int, event: EvtEvent, request: bytes) -> bool:
         """Stamp and multicast an event. Return False if the send queue is full."""
         tail = request[EVT_PUBLISH_REQUEST.size :]
         if EVT_EVENT.size + len(tail) != event_size(event):
@@ -325,7 +331,8 @@ class EvtRequests:
         event = event._replace(
             event_id=event_id, publish_time=context.wall_time, publisher_node=context.nodeid
         )
-        return context.multicast(pack_publish(key, event, tail))
+        self.connections.slowing.on_published(channel.conn, channel.channel)
+        return context.multicast(pack_publish(channel.channel, event, tail))
 
     def announce(self, channel: bytes, patterns: Sequence[bytes], data: bytes) -> None:
         """Publish an event for another service. It is dropped if there is no such channel or no room."""
@@ -398,10 +405,11 @@ class EvtRequests:
         self.connections.take(conn, request.events, request.bytes)
 
     def _on_limit_get(self, conn: Connection, message: bytes) -> None:
+        """Answer with the limits. The Python library also calls this to wait for its published events."""
         answer = EvtLimitResponse(
             EvtRequest.LIMIT_GET, EVT_LIMIT_RESPONSE.size, CsError.OK, self.connections.limits.channels
         )
-        self.context.respond(conn.client.id, EVT_LIMIT_RESPONSE.pack(answer))
+        self.connections.slowing.respond(conn, EVT_LIMIT_RESPONSE.pack(answer))
 
     def done(self, token: int, error: CsError) -> None:
         """Answer the request with this token, unless its client has left."""

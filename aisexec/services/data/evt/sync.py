@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from aisexec.services.data.evt.channels import ChannelMerge, Channels
 from aisexec.services.data.evt.codec import pack_state
 from aisexec.services.data.evt.limits import EVT_PART_BYTES
-from aisexec.services.data.evt.messages import KnownChannel, State
+from aisexec.services.data.evt.messages import ChannelKey, KnownChannel, State
 
 
 class StateExchange:
@@ -23,6 +23,8 @@ class StateExchange:
         self.merged = ChannelMerge()
         self.digests: dict[int, int] = {}
         """Each member's digest of its retained events."""
+        self._reported: dict[int, list[ChannelKey]] = {}
+        """The channels that each member has listed."""
         self._came_along = came_along
         self._unsent: list[bytes] | None = None
 
@@ -56,6 +58,16 @@ class StateExchange:
         self.merged.quorate_ring = max(self.merged.quorate_ring, state.quorate_ring)
         for known in state.channels:
             self.merged.add(nodeid, known, state.quorate_ring)
+            self._reported.setdefault(nodeid, []).append(known.key)
+
+    def channels_of_other_partitions(self, nodeid: int) -> list[ChannelKey]:
+        """Return the channels on which events may have been published out of this node's reach.
+
+        A daemon that has just started has no channels, so its arrival alarms no subscriber.
+        """
+        together = {nodeid, *self._came_along}
+        elsewhere = (keys for member, keys in self._reported.items() if member not in together)
+        return list(dict.fromkeys(key for keys in elsewhere for key in keys))
 
     def donors(self) -> list[int]:
         """Return the nodes that must send retained events: the lowest for each digest, if they differ."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from aisexec_ipc.layouts.evt import EVENT_ID_LOST
 from aisexec_tools.sim.checkers.calls import Call, ClientHistory, programs
 from aisexec_tools.sim.cluster.history import Answered, History, Violation
 
@@ -26,7 +27,16 @@ class Taken(NamedTuple):
 
 
 def taken(program: ClientHistory) -> Iterator[Taken]:
-    """Yield all events that a client received."""
+    """Yield all events that a client received, without the lost-event notices."""
+    return (entry for entry in _fetched(program) if entry.event != EVENT_ID_LOST)
+
+
+def notices(program: ClientHistory) -> Iterator[Taken]:
+    """Yield the lost-event notices that a client received."""
+    return (entry for entry in _fetched(program) if entry.event == EVENT_ID_LOST)
+
+
+def _fetched(program: ClientHistory) -> Iterator[Taken]:
     for call in program.calls.values():
         if call.request == "evt.take" and call.answer is not None:
             for channel, _, event, node, message in call.answer.result:

@@ -10,6 +10,7 @@ from aisexec.services.data.evt.connections import Connections
 from aisexec.services.data.evt.engine import Evt
 from aisexec.services.data.evt.queue import Queue, Waiting
 from aisexec.services.data.evt.requests import EvtRequests
+from aisexec.services.data.evt.slowing import Slowing
 from aisexec.services.data.evt.transfer import Transfer
 from aisexec_ipc.errors import CsError
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
@@ -58,6 +59,16 @@ def _evt_deaf() -> Patches:
 def _evt_silently_dropped() -> Patches:
     plain_requests = engine, "EventRequests", lambda *parts: parts[-1]
     return [plain_requests, (EvtRequests, "_on_publish_silently", lambda *_: None)]
+
+
+@mutation("evt-merge-untold", "subscribers are not told of a merge", "event subscribers")
+def _evt_merge_untold() -> Patches:
+    return [(Connections, "warn_of_partition", lambda self, keys: None)]
+
+
+@mutation("evt-never-slowed", "publishers are not slowed for a subscriber", "event subscribers")
+def _evt_never_slowed() -> Patches:
+    return [(Slowing, "must_wait", lambda self, conn: False)]
 
 
 @mutation("evt-no-transfer", "merging partitions do not exchange their retained events", "event retention")

@@ -20,6 +20,9 @@ EVENTS_AT_ONCE = 16
 BYTES_AT_ONCE = 100_000
 """Maximum bytes of events that the client fetches with one call."""
 
+UNANSWERED_BYTES_MAX = 256 * 1024
+"""The bytes of events that the client sends before it waits for a response, as the libraries do."""
+
 
 class EvtProgram(Caller):
     """A simulated client that records its calls for the checkers.
@@ -41,6 +44,7 @@ class EvtProgram(Caller):
         "clear": "NODE PID: clear the retention time of the client's oldest retained event",
         "subscribe": "NODE PID: subscribe to all events of the open channel",
         "unsubscribe": "NODE PID",
+        "work": "NODE PID TIME: need TIME seconds for each event from now on",
     }
 
     def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
@@ -58,6 +62,10 @@ class EvtProgram(Caller):
         """The event ids that the daemon has reserved for this client."""
         self._published_on = 0
         """Handle number of the last channel on which the daemon has accepted an event."""
+        self._unanswered = 0
+        """The bytes of events that the client has sent since the last response to a publish."""
+        self._event_time = 0.0
+        self._works_until = 0.0
 
     # Plan verbs.
 
@@ -117,6 +125,10 @@ class EvtProgram(Caller):
             request = pack(layout, what, layout.size, self._number, self._subscription)
             self._with("unsubscribe", request, self._subscription)
 
+    def want_work(self, time: str) -> None:
+        """Fetch the next events only when those of the last fetch have taken `time` seconds each."""
+        self._event_time = float(time)
+
     def _with(self, what: str, request: bytes, *about: Any) -> None:
         """Queue a call on the open channel, if there is one."""
         if self._name:
@@ -139,8 +151,11 @@ class EvtProgram(Caller):
         about = pending.about.about
         if pending.what != "publish" or about[-1] or about[0] != self._published_on:
             return None
+        if self._unanswered + len(pending.request) > UNANSWERED_BYTES_MAX:
+            return None
         if not (event_id := next(self._ids, 0)):
             return None
+        self._unanswered += len(pending.request)
         layout = evt.EVT_PUBLISH_REQUEST
         head = layout.unpack(pending.request)
         head = head._replace(id=EvtRequest.PUBLISH_SILENTLY, event=head.event._replace(event_id=event_id))
@@ -157,6 +172,7 @@ class EvtProgram(Caller):
         """Handle a response.  Any response to a publish replaces the reserve of ids."""
         if self.awaited is not None and self.awaited.what == "publish":
             self._ids = iter(())
+            self._unanswered = 0
         super().answer(message)
 
     def ready(self, pending: Pending) -> Pending | None:
@@ -183,6 +199,9 @@ class EvtProgram(Caller):
             self._refused = about[0]
             if self._refused == self._number:
                 self._name, self._subscribed = "", False
+        elif pending.what == "take" and error == CsError.OK:
+            events = evt.EVT_TAKE_RESPONSE.unpack(answer).events
+            self._works_until = self.recorder.now + events * self._event_time
         elif pending.what == "publish" and error == CsError.OK:
             response = evt.EVT_PUBLISH_RESPONSE.unpack(answer)
             self._ids = iter(range(response.event_id + 1, response.event_id + 1 + response.reserved))
@@ -210,7 +229,17 @@ class EvtProgram(Caller):
 
     def event(self, event: bytes) -> None:
         """Fetch the queued events when notified, as a client's dispatch function does."""
-        if RESPONSE_HEADER.unpack(event).id == EvtNotice.AVAILABLE:
-            layout = evt.EVT_TAKE_REQUEST
-            request = pack(layout, EvtRequest.EVENTS_TAKE, layout.size, EVENTS_AT_ONCE, BYTES_AT_ONCE)
-            self.call("take", request)
+        if RESPONSE_HEADER.unpack(event).id != EvtNotice.AVAILABLE:
+            return
+        if self._event_time:
+            # The notification can precede the response that says how many events there are to work on.
+            self.recorder.later(0.0, self._take_after_work)
+        else:
+            self._take()
+
+    def _take_after_work(self) -> None:
+        self.recorder.later(max(0.0, self._works_until - self.recorder.now), self._take)
+
+    def _take(self) -> None:
+        layout = evt.EVT_TAKE_REQUEST
+        self.call("take", pack(layout, EvtRequest.EVENTS_TAKE, layout.size, EVENTS_AT_ONCE, BYTES_AT_ONCE))

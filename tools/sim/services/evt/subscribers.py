@@ -2,6 +2,8 @@
 
 This covers events delivered after the subscription was acknowledged, and earlier ones that are still retained
 then. Channels that are ever unlinked are exempt. A node multicasts every event that it has accepted.
+
+If only another partition has delivered an event, the subscriber gets a lost-event notice after the merge.
 """
 
 from __future__ import annotations
@@ -11,7 +13,7 @@ from collections.abc import Container
 
 from aisexec_tools.sim.checkers.calls import Call, ClientHistory, programs, serial, snapshots_of
 from aisexec_tools.sim.cluster.history import Answered, Delivered, History, Incarnation, Submitted, Violation
-from aisexec_tools.sim.services.evt.delivery import taken
+from aisexec_tools.sim.services.evt.delivery import notices, taken
 from aisexec_tools.sim.services.evt.retention import CLOCK_TOLERANCE
 
 PROPERTY = "event subscribers"
@@ -26,9 +28,11 @@ def check(history: History) -> None:
     cleared = {call.about[2] for p in using for call in p.calls.values() if call.request == "evt.clear"}
     messages = _published(history, using)
     delivered = _Deliveries(history, messages)
-    ends = {record.incarnation: record.at for record in snapshots_of(history, "evt", "end")}
+    ends = {record.incarnation: record for record in snapshots_of(history, "evt", "end")}
     for program in using:
-        since = _subscribed(program, ends.get(program.incarnation, 0.0))
+        if (end := ends.get(program.incarnation)) is None:
+            continue
+        since = _subscribed(program, end.at)
         if since is None or since[1] in unlinked:
             continue
         number, name, answer = since
@@ -48,6 +52,15 @@ def check(history: History) -> None:
                     f" {call.about[3] / 1e9} s",
                     (answer, record),
                 )
+        told = [notice.answer.at for notice in notices(program) if notice.channel == number]
+        informed_until = max([answer.at, *told])
+        for member in (other.incarnation for other in ends.values() if other.ring == end.ring):
+            for _, record in delivered.at[member]:
+                call = messages[record.message]
+                is_missed = call.about[1] == name and call.about[2] not in got
+                if is_missed and delivered.first[record.message] > informed_until:
+                    text = f"{program} misses #{call.about[2]} of another partition, and is not told"
+                    raise Violation(PROPERTY, text, (answer, record))
 
 
 class _Deliveries:
@@ -95,7 +108,7 @@ def _published(history: History, using: list[ClientHistory]) -> dict[int, Call]:
 
 def _subscribed(program: ClientHistory, end: float) -> tuple[int, str, Answered] | None:
     """Return the handle, channel name and response of a subscription that lasts until `end`, or None."""
-    if (program.ended is not None and program.ended.at < end) or not end:
+    if (program.ended is not None and program.ended.at < end):
         return None
     found = None
     for call in program.calls.values():

@@ -46,9 +46,9 @@ def publish_request(
 class FakeClient:
     """A client connected to one node. `channel` arguments are its own handle numbers."""
 
-    def __init__(self, node: Node, id: int) -> None:
+    def __init__(self, node: Node, id: int, pid: int | None = None) -> None:
         self.node = node
-        self.client = Client(id, id, 0, 0)
+        self.client = Client(id, id if pid is None else pid, 0, 0)
         node.evt.on_connected(self.client)
 
     def call(self, request: bytes) -> bytes:
@@ -153,9 +153,9 @@ class Node:
         self.read = 0
         self._programs = 0
 
-    def client(self) -> FakeClient:
+    def client(self, pid: int | None = None) -> FakeClient:
         self._programs += 1
-        return FakeClient(self, self._programs)
+        return FakeClient(self, self._programs, pid)
 
     def deliver(self, nodeid: int, message: bytes) -> None:
         self.evt.messages()[EXEC_HEADER.unpack(message).id & 0xFFFF].handler(nodeid, message)

@@ -481,6 +481,53 @@ def test_malformed_messages_are_anomalies() -> None:
 
 # Membership changes.
 
+NOTICE = b""
+"""The data of the lost-event notice that follows a merge."""
+
+
+def notices(client: FakeClient) -> int:
+    return [event_id for _, _, event_id, _ in client.take_all()].count(evt.EVENT_ID_LOST)
+
+
+def test_subscribers_of_both_partitions_are_told_once_after_a_merge() -> None:
+    cluster = Cluster(1, 2, 3)
+    clients = [listener(cluster, nodeid) for nodeid in (1, 2, 3)]
+    cluster.rings((1, 2), (3,))
+    assert [notices(client) for client in clients] == [0, 0, 0]
+    cluster.rings((1, 2, 3))
+    assert [notices(client) for client in clients] == [1, 1, 1]
+    cluster.rings((1, 2, 3))
+    assert [notices(client) for client in clients] == [0, 0, 0]
+
+
+def test_subscriber_is_told_although_the_publisher_and_its_node_have_gone() -> None:
+    cluster = Cluster(1, 2, 3)
+    client = listener(cluster, 1)
+    cluster.rings((1,), (2, 3))
+    publisher = listener(cluster, 2)
+    publisher.publish(1, b"missed")
+    publisher.unlink()
+    publisher.exit()
+    cluster.rings((1, 3), (2,))
+    assert notices(client) == 1
+
+
+def test_restarted_node_alarms_no_subscriber() -> None:
+    cluster = Cluster(1, 2, 3)
+    clients = [listener(cluster, nodeid) for nodeid in (1, 2)]
+    cluster.restart(3)
+    cluster.rings((1, 2))
+    cluster.rings((1, 2, 3))
+    assert [notices(client) for client in clients] == [0, 0]
+
+
+def test_channel_that_the_other_partition_lacks_gets_no_notice() -> None:
+    cluster = Cluster(1, 2)
+    cluster.rings((1,), (2,))
+    client = listener(cluster, 1)
+    cluster.rings((1, 2))
+    assert notices(client) == 0
+
 
 def test_merge_unites_the_retained_events_of_partitions() -> None:
     cluster = Cluster(1, 2, 3)
@@ -492,8 +539,8 @@ def test_merge_unites_the_retained_events_of_partitions() -> None:
     left.publish(1, b"not retained")
     cluster.rings((1, 2, 3))
     assert cluster.agreed(lambda evt: evt.retained.digest)
-    assert left.data() == [b"right", b"before", b"left", b"not retained"]
-    assert right.data() == [b"left", b"before", b"right"]
+    assert left.data() == [NOTICE, b"right", b"before", b"left", b"not retained"]
+    assert right.data() == [NOTICE, b"left", b"before", b"right"]
     assert sorted(listener(cluster, 2).data()) == [b"before", b"left", b"right"]
 
 
@@ -510,7 +557,7 @@ def test_a_merge_does_not_bring_back_what_was_cleared_or_has_expired() -> None:
     cluster.rings((1, 2))
     assert cluster.agreed(lambda evt: (len(evt.retained), evt.retained.digest))[0] == 0
     assert listener(cluster, 1).data() == []
-    assert two.data() == [b"cleared", b"expired"]
+    assert two.data() == [NOTICE, b"cleared", b"expired"]
 
 
 @pytest.mark.parametrize("clearing", [1, 2])
@@ -530,7 +577,7 @@ def test_cleared_event_too_old_for_a_tombstone_does_not_return(
     cluster.rings((1, 2))
     cluster[clearing].context.pass_time(0)
     cluster.run()
-    assert client.data() == []
+    assert client.data() == [NOTICE]
     assert cluster.agreed(lambda evt: (len(evt.retained), evt.retained.digest))[0] == 0
 
 
@@ -585,7 +632,7 @@ def test_joining_node_receives_all_events_in_parts_without_duplicates() -> None:
     before = cluster.messages
     cluster.rings((1, 2))
     assert 6 < cluster.messages - before < 20
-    assert len(early.take_all()) == 200
+    assert early.data() == [NOTICE] + [bytes(1000)] * 200
     assert len(old.take_all()) == 200
     assert cluster.agreed(lambda evt: (len(evt.channels), evt.retained.digest))[0] == 1
     before = cluster.messages
@@ -617,7 +664,7 @@ def test_channel_recreated_in_one_partition_keeps_the_name() -> None:
     cluster.rings((1, 2))
     assert cluster.agreed(lambda evt: evt.channels.linked(b"news")) == ChannelKey(b"news", 1)
     one.publish(1, b"old")
-    assert [(channel, data) for channel, _, _, data in two.take()] == [(1, b"old")]
+    assert [(channel, data) for channel, _, _, data in two.take()] == [(1, NOTICE), (1, b"old")]
 
 
 def test_calls_in_flight_complete_in_the_next_ring() -> None:
