@@ -159,11 +159,16 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
             return handle, channel
 
         def losses(opened: tuple[evt.Handle, evt.Channel]) -> list[Loss]:
+            lost_handle.append(opened[0])
             if opened[0]._sender.has_unconfirmed:
                 return [Loss("events", name, f"{DISCONNECTED} before it confirmed the last published events")]
             return [Loss("events", name, DISCONNECTED)] if subscribe else []
 
         self._is_subscribed = subscribe
+        # The link must not refer to this object, or a dropped channel would never be closed.
+        lost_handle: deque[evt.Handle] = deque(maxlen=1)
+        self._lost_handle = lost_handle
+        """The handle whose daemon has gone, until the program has been told of the new subscription."""
         link = Link(session, evt.Handle, prepare, losses)
         link.is_busy = lambda opened: opened[0]._sender.has_unread  # a release must still wait for them
         super().__init__("channel", name, link, timeout)
@@ -247,6 +252,10 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
     def _handle_of(self, opened: tuple[evt.Handle, evt.Channel]) -> evt.Handle:
         if not self._is_subscribed:
             raise BadOperationError("", advice="the channel was opened with subscribe=False")
+        if self._lost_handle and opened[0] not in self._lost_handle:
+            # A program that has read its state again at the first report has missed the events since then.
+            self._lost_handle.clear()
+            self._link.session.report(Loss("events", self.name, "the channel has only now subscribed again"))
         return opened[0]
 
     def _on_event(self, event: evt.Event | evt.Opened) -> None:

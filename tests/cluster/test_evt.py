@@ -297,7 +297,12 @@ def test_retained_events_survive_their_node_and_merge(new_cluster: NewCluster) -
     channels[3].publish(b"right", retention_time=1000)
     cluster.heal()
     cluster.wait_formed()
-    assert sorted(datas(handles[1], 2)) == [b"left", b"right"]
+    events = list(itertools.islice(handles[1].events(TIMEOUT), 3))
+    assert sorted((event.lost, event.data) for event in events) == [
+        (False, b"left"),
+        (False, b"right"),
+        (True, b""),
+    ]
     cluster[3].kill()
     cluster.wait_formed({1, 2})
     cluster[3].start()

@@ -18,6 +18,7 @@ from tests.harness.node import TIMEOUT, python_of
 from tests.harness.programs import compiled
 from tests.harness.released import released
 from tests.harness.stalls import bound
+from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -189,6 +190,24 @@ def test_both_sides_of_a_partition_are_told_of_missed_events(new_cluster):
         told = libais.Loss("events", "cache", "the cluster was partitioned")
         assert losses == {1: [told], 3: [told]}
         assert output(in_c) == "lost"
+
+
+def test_subscriber_is_told_of_a_restart_after_the_last_event_that_it_has_missed(new_cluster):
+    nodes = new_cluster("a", Settings())
+    nodes.start()
+    losses = []
+    with inside(nodes[1]), libais.connect(on_lost=losses.append) as cluster:
+        channel = cluster.events("cache")
+        nodes[1].stop()
+        wait_until(lambda: any(loss.kind == "events" for loss in losses), TIMEOUT, "the first report")
+        nodes[1].start()
+        cluster.events("cache", subscribe=False).publish(b"missed")
+        losses.clear()
+        for _ in range(2):
+            channel.publish(b"received")
+            while channel.get(TIMEOUT).data != b"received":
+                pass
+        assert [(loss.kind, loss.name) for loss in losses] == [("events", "cache")]
 
 
 def test_text_is_encoded_as_utf_8(ring):

@@ -113,7 +113,7 @@ def test_invalid_events_raise_their_errors_in_a_burst(ends):
         (errors.TooBigError, {"publisher": "p" * 300}),
         (errors.InvalidParamError, {"priority": 4}),
         (errors.InvalidParamError, {"retention_time": -1}),
-        (TypeError, {"data": "text"}),
+        (TypeError, {"data": 1.5}),
     ]:
         warmed_up(publisher)
         with pytest.raises(error):

@@ -29,8 +29,8 @@ from aisexec.services.data.evt.limits import QUEUE_STRETCH
 from aisexec.services.data.evt.messages import ChannelKey, Resume, Slow
 from aisexec_ipc.structure import NamedTuple
 
-EVENT_TIME: Final = 0.0006
-"""The seconds that a subscriber may need for an event: twice what the manual promises, for a busy machine."""
+EVENT_TIME: Final = 0.00075
+"""The seconds that a subscriber may need for an event. The manual promises less, as machines can be busy."""
 
 FETCH_TIME: Final = 0.0003
 BYTES_PER_SECOND: Final = 32 * 1024 * 1024
@@ -42,7 +42,7 @@ LAG_MAX: Final = 2.0
 CHECK_INTERVAL: Final = 0.1
 """The lag grows by this at each check. A pause of the daemon thus counts only once against a subscriber."""
 
-SLOWED_EVENT_TIME: Final = 0.001
+SLOWED_EVENT_TIME: Final = 0.0015
 """All slowed publishers of the cluster together send at most one event in this time, unless they are many."""
 
 DELAY_MAX: Final = 0.1

@@ -96,7 +96,7 @@ def test_burst_that_fits_into_half_of_the_queue_is_not_slowed():
 def test_slow_subscriber_overflows_within_seconds_and_then_slows_nobody(stage, seconds):
     subscriber = Subscriber(stage, 2, seconds)
     publisher = Publisher(stage, 1, 10**6)
-    stage.run(lambda: stage.counter("lost_events"), within=6.0)
+    stage.run(lambda: stage.counter("lost_events"), within=10.0)
     assert publisher.longest_wait < LONGEST_WAIT
     stage.kill(publisher)
     assert is_at_full_speed(stage)
