@@ -116,12 +116,12 @@ EVENTS: Final = (
     setting(
         "Unread events per subscriber",
         "evt.queue_events",
-        "The subscriber loses its lowest-priority events, and is notified.",
+        "A subscriber that keeps reading slows the publishers. Any other loses events, and is notified.",
     ),
     setting(
         "Size of a subscriber's unread events",
         "evt.queue_bytes",
-        "The subscriber loses its lowest-priority events, and is notified.",
+        "A subscriber that keeps reading slows the publishers. Any other loses events, and is notified.",
     ),
     setting(
         "Memory for all subscribers on a node",
