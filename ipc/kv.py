@@ -201,8 +201,7 @@ class PutWithTtl(NamedTuple):
     """Grant the lease `put.lease`, write the key if all comparisons hold, and revoke the unused own lease.
 
     That is the new lease if nothing is written, and else the replaced one if it has no other keys. The id
-    must come from `own_lease`. The result is that of `operation`. A daemon of 1.13.0, or a ring with one,
-    carries out only `operation`, which writes nothing because its lease is missing.
+    must come from `own_lease`. The result is that of `operation`.
     """
 
     put: Put

@@ -132,7 +132,7 @@ class CkptOpenFlag(IntFlag):
 OPEN_OMITS_RETENTION: Final = 0x20000
 """An open flag: the program has chosen no retention, so a durable checkpoint is kept until it is unlinked.
 
-Only the daemon knows whether `ckpt.durable` names the checkpoint.  A daemon of 1.13.0 answers BAD_FLAGS.
+Only the daemon knows whether `ckpt.durable` names the checkpoint.
 """
 
 
@@ -433,7 +433,7 @@ class CkptFollowResponse(NamedTuple):
 
 
 class CkptIdentifyResponse(NamedTuple):
-    """The response to IDENTIFY.  A daemon of 1.13.0 answers INVALID_PARAM."""
+    """The response to IDENTIFY."""
 
     id: WideI32
     size: WideI32

@@ -19,6 +19,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TypeVar
 
+from aisexec_ipc.client import TOO_OLD
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.ckpt import (
     CKPT_CHECKPOINT_REQUEST,
@@ -58,6 +59,7 @@ from libais.errors import (
     LibraryError,
     NotExistError,
     NotSupportedError,
+    VersionError,
     from_code,
 )
 
@@ -323,8 +325,6 @@ def _send_open(
     except NotSupportedError:
         raise NotSupportedError(what, advice=_NEEDS_PROVIDER) from None
     except BadFlagsError:
-        if not request.open_flags & OPEN_OMITS_RETENTION:
-            raise
-    # A daemon of 1.13.0 does not know that flag.
-    flags = request.open_flags ^ OPEN_OMITS_RETENTION
-    return _send_open(send, what, name, request._replace(open_flags=flags))
+        if request.open_flags & ~sum(OpenFlag) == OPEN_OMITS_RETENTION:  # the caller's flags are valid
+            raise VersionError(what, advice=TOO_OLD) from None
+        raise

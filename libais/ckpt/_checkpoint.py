@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import starmap
 from typing import Any, Final, TypeVar
 
+from aisexec_ipc.client import TOO_OLD
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.ckpt import (
     CKPT_CHECKPOINT_REQUEST,
@@ -67,6 +68,7 @@ from libais.errors import (
     NoSectionsError,
     NoSpaceError,
     NotExistError,
+    VersionError,
 )
 
 T = TypeVar("T")
@@ -177,12 +179,10 @@ class Checkpoint(Closing):
         return self._request(what, CKPT_CHECKPOINT_REQUEST.pack(head))
 
     def _creation(self) -> int:
-        """Return a number that is higher for a later checkpoint of this name, or 0 from a 1.13.0 daemon."""
+        """Return a number that is higher for a later checkpoint of this name."""
         what = "saCkptCheckpointOpen"
-        try:
+        with _needing_known_request(what):
             response = self._ask(what, CkptRequest.IDENTIFY)
-        except InvalidParamError:
-            return 0
         return self._handle._unpack(what, CKPT_IDENTIFY_RESPONSE, response).created
 
     @postponable_ending
@@ -464,12 +464,10 @@ class Checkpoint(Closing):
         what = "saCkptSectionIterationNext"
         head = CkptCheckpointRequest(CkptRequest.FIRST_SECTION, CKPT_CHECKPOINT_REQUEST.size, self._number)
         try:
-            return self._query(what, CKPT_CHECKPOINT_REQUEST.pack(head))[RESPONSE_HEADER.size :]
+            with _needing_known_request(what):
+                return self._query(what, CKPT_CHECKPOINT_REQUEST.pack(head))[RESPONSE_HEADER.size :]
         except NoSectionsError:
             return None
-        except InvalidParamError:  # a daemon of 1.13.0 lacks this request
-            with self.sections() as sections:
-                return next((section.section_id for section in sections), None)
 
     def _store(self, sections: Collection[tuple[bytes, Buffer]]) -> list[bool]:
         """Create or overwrite sections, all in flight together.  Return for each whether it was stored."""
@@ -480,16 +478,15 @@ class Checkpoint(Closing):
 
     def _delete(self, keys: Sequence[bytes]) -> list[bool]:
         """Delete sections, all in flight together.  Return for each whether it is gone."""
-        return self._change_each("saCkptSectionDelete", CkptRequest.DELETE_SECTIONS, keys)
+        what = "saCkptSectionDelete"
+        with _needing_known_request(what):
+            return self._change_each(what, CkptRequest.DELETE_SECTIONS, keys)
 
     def _change_each(
         self, what: str, identifier: CkptRequest, keys: Sequence[bytes], values: Sequence[Buffer] = ()
     ) -> list[bool]:
         request = pack_sections_request(identifier, self._number, keys, values)
-        try:
-            changed = self._request(what, request)[RESPONSE_HEADER.size :]
-        except InvalidParamError:  # a daemon of 1.13.0 lacks DELETE_SECTIONS
-            return [False] * len(keys)
+        changed = self._request(what, request)[RESPONSE_HEADER.size :]
         if len(changed) != len(keys):
             raise LibraryError(f"{what}: the daemon's response does not match the requested sections")
         return list(map(bool, changed))
@@ -525,6 +522,15 @@ class Checkpoint(Closing):
     awrite_parts = change(awaitable(write_parts))
     aread = awaitable(read)
     aread_parts = awaitable(read_parts)
+
+
+@contextlib.contextmanager
+def _needing_known_request(what: str) -> Iterator[None]:
+    """Explain the INVALID_PARAM with which a daemon answers a request that it does not know."""
+    try:
+        yield
+    except InvalidParamError:
+        raise VersionError(what, advice=TOO_OLD) from None
 
 
 def _is_uploaded(content: memoryview) -> bool:

@@ -27,8 +27,8 @@ from libais.connection.kv_pause import TtlCheck
 from libais.connection.kv_watches import Watch
 from libais.connection.session import RETRY_PAUSE, H, Link, R, Session, leave_to_parent
 from libais.errors import CsException, LibraryError, TimedOutError, TryAgainError, with_builtin
-from libais.kv import _expiry
 from libais.kv._errors import describe
+from libais.kv._expiry import whole_seconds, with_ttl
 from libais.kv._operations import (
     Data,
     Operations,
@@ -154,7 +154,7 @@ class KeyValue(Operations, ProcessBound):
         Such a lease causes a `libais.kv.ShortLeaseWarning` if the loss of another node can outlast it.
         For a key that expires after a fixed time, use `put` with a `ttl`.
         """
-        seconds = _expiry.whole_seconds(ttl)
+        seconds = whole_seconds(ttl)
         if renew:
             self._ttls.check(seconds)
         sent = time.monotonic()
@@ -233,9 +233,7 @@ class KeyValue(Operations, ProcessBound):
         timeout: float | None = None,
     ) -> int:
         """See `put`."""
-        request = put_request(key, value, lease)
-        if ttl is not None:
-            return await _expiry.arun(_expiry.put_steps(request, ttl, self._timeout(timeout)), self.acall)
+        request = with_ttl(put_request(key, value, lease), ttl)
         return (await self.acall(request, timeout)).header.revision
 
     @with_callers_locks
@@ -257,9 +255,7 @@ class KeyValue(Operations, ProcessBound):
         timeout: float | None = None,
     ) -> bool:
         """See `compare_and_swap`."""
-        request = swap_request(key, expected, value, lease)
-        if ttl is not None:
-            return await _expiry.arun(_expiry.swap_steps(request, ttl, self._timeout(timeout)), self.acall)
+        request = with_ttl(swap_request(key, expected, value, lease), ttl)
         return branch(await self.acall(request, timeout)).succeeded
 
     @with_callers_locks

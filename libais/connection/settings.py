@@ -81,10 +81,10 @@ class _Opener:
         except NotExistError:
             return None
         creation = checkpoint._creation()
-        if self._creation and creation > self._creation:
+        if self._creation is not None and creation > self._creation:
             checkpoint.close()
             return None
-        self._creation = creation or self._creation
+        self._creation = creation
         return checkpoint
 
     def _report_once(self) -> None:

@@ -9,7 +9,7 @@ from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Relation, Request, Target
 from libais._common import buffers
 from libais._common.finalizers import postponable_write
-from libais.kv import _expiry
+from libais.kv._expiry import with_ttl
 
 Data: TypeAlias = "str | bytes | bytearray | memoryview"
 """A key or a value.  Text is encoded as UTF-8."""
@@ -90,10 +90,8 @@ def is_change(request: Request) -> bool:
 def needs_lock(request: Request) -> bool:
     """Return False for a change that is sent once even though its caller has lost a lock.
 
-    The store decides a write with a condition.  With a ttl, 1.13.0 first needs a lease with a chosen id.
+    The store decides a write with a condition.
     """
-    if isinstance(request, kv.Grant):
-        return not request.lease
     return not (isinstance(request, kv.Txn | kv.PutWithTtl) and request.compares)
 
 
@@ -115,10 +113,6 @@ class Operations:
     def call(self, request: Request, timeout: float | None = None) -> Answer:
         """Make any request of `aisexec_ipc.kv` except Watch.  A Failure is raised as an exception."""
         raise NotImplementedError
-
-    def _timeout(self, timeout: float | None) -> float | None:
-        """Return the seconds for which a call with this argument may take."""
-        return timeout
 
     def get(self, key: Data, *, revision: int = 0, timeout: float | None = None) -> Entry | None:
         """Return a key with its value, or None.  With `revision`, return it as it was then."""
@@ -157,9 +151,7 @@ class Operations:
         lease: the key is deleted when this lease ends.  A lease that is being renewed does not expire.
         ttl: the key is deleted after these seconds, rounded up and at least 2.  It gets a lease of its own.
         """
-        request = put_request(key, value, lease)
-        if ttl is not None:
-            return _expiry.run(_expiry.put_steps(request, ttl, self._timeout(timeout)), self.call)
+        request = with_ttl(put_request(key, value, lease), ttl)
         return self.call(request, timeout).header.revision
 
     @postponable_write
@@ -184,9 +176,7 @@ class Operations:
         expected: its value; or an Entry, if it must not have changed since; or None, if it must not exist.
         lease, ttl: as in `put`.  Without either, the key no longer expires.
         """
-        request = swap_request(key, expected, value, lease)
-        if ttl is not None:
-            return _expiry.run(_expiry.swap_steps(request, ttl, self._timeout(timeout)), self.call)
+        request = with_ttl(swap_request(key, expected, value, lease), ttl)
         return branch(self.call(request, timeout)).succeeded
 
     def transaction(

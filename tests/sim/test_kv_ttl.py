@@ -94,13 +94,3 @@ def test_node_that_copies_the_store_repeats_a_write_with_its_ttl():
     calls = checked(simulation)
     assert during == [(True, COPYING)]
     assert reads(calls, 7) == [[b"a", b"y"]]
-
-
-def test_no_member_writes_the_key_beside_the_previous_release():
-    plan = THREE.replace("0 start 1", "0 release 3 previous\n0 start 1")
-    plan += client(2, 1, "ttl a 8 1 0.1") + client(2.5, 3, "ttl b 8 1 0.1")
-    plan += "".join(client(3 + node / 10, node, "read") for node in (1, 2, 3))
-    calls = checked(simulate(plan + "heal 4\n"))
-    assert [call.error for call in calls if call.ttl] == [kv.Error.LEASE_NOT_FOUND] * 2
-    assert reads(calls, 0) == [[], [], []]
-    assert not any(listed(calls))

@@ -189,15 +189,6 @@ def test_follower_sees_the_whole_exit_of_the_daemon(executive, handle, checkpoin
     assert is_broken
 
 
-def test_previous_release_deletes_key_by_key(executive, checkpoint, monkeypatch):
-    monkeypatch.setattr(ckpt.Mapping, "__iter__", lambda _: iter(["a", "b"]))
-    for error in (CsError.INVALID_PARAM, CsError.NOT_EXIST, CsError.OK):
-        executive.respond(error)
-    ckpt.Mapping(checkpoint).clear()
-    sent = [CkptRequest(request_id(executive)).name for _ in range(3)]
-    assert sent == ["DELETE_SECTIONS", "SECTION_DELETE", "SECTION_DELETE"]
-
-
 def test_closed_checkpoint_raises_bad_handle(
     executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint
 ) -> None:

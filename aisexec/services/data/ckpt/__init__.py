@@ -27,9 +27,9 @@ Deleted and missing checkpoints
 -------------------------------
 
 A tombstone deletes a checkpoint if it covers the checkpoint's version or has a newer change under quorum,
-unless a client has the checkpoint open. Only the newest tombstones are kept. If all members have LEVEL_2_0_0,
-a digest therefore also has the spans of seen.py. They apply to ordinary checkpoints, and a merge cuts the ids
-that it drops for other reasons out of them.
+unless a client has the checkpoint open. Only the newest tombstones are kept. A digest therefore also has the
+spans of seen.py. They apply to ordinary checkpoints, and a merge cuts the ids that it drops for other reasons
+out of them.
 
 A digest ends with the sender's missing and incomplete checkpoints, each with its remaining wait and the nodes
 that may have it (missing.py). The wait runs only in a synchronised ring with quorum, and a node that takes

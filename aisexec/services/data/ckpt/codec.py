@@ -46,11 +46,8 @@ from aisexec_ipc.layouts.ckpt import CKPT_ATTRIBUTES, CkptAttributes
 from aisexec_ipc.layouts.sa import NAME_MAX
 from aisexec_ipc.structure import NamedTuple
 
-PROTOCOL_VERSION: Final = 2
+PROTOCOL_VERSION: Final = 3
 """The protocol version, which is in every digest. Outdated releases send a lower one or none."""
-
-WITH_SPANS: Final = 3
-"""The version of a digest that has spans before its absences. A member of 1.13.0 cannot read it."""
 
 HASH_SIZE: Final = 16
 _IDLE_MAX: Final = 1e10
@@ -224,11 +221,9 @@ def pack_digest(digest: Digest) -> bytes:
     head = _DIGEST.pack(digest.heads_hash, digest.serial, len(digest.members), len(digest.opens))
     nodes = struct.pack(f"<{len(digest.members)}I", *sorted(digest.members))
     opens = b"".join(_OPEN.pack(*ident, count) for ident, count in digest.opens.items())
-    version = WITH_SPANS if digest.spans else PROTOCOL_VERSION
-    end = _DIGEST_END.pack(digest.quorate, digest.changes_hash, version)
-    if digest.spans:
-        end += _SPANS.pack(digest.holds_answers, len(digest.spans))
-        end += b"".join(_SPAN.pack(*span) for span in digest.spans)
+    end = _DIGEST_END.pack(digest.quorate, digest.changes_hash, PROTOCOL_VERSION)
+    end += _SPANS.pack(digest.holds_answers, len(digest.spans))
+    end += b"".join(_SPAN.pack(*span) for span in digest.spans)
     return b"".join((head, nodes, opens, end, *map(_pack_absence, digest.absences)))
 
 
@@ -259,14 +254,13 @@ def unpack_digest(body: Buffer) -> Digest:
     nodes = payload(body, _DIGEST.size, 4 * node_count)
     opens = payload(body, _DIGEST.size + len(nodes), open_count * _OPEN.size)
     end = _DIGEST.size + len(nodes) + len(opens)
-    quorate, changes_hash, version = _DIGEST_END.unpack(payload(body, end, _DIGEST_END.size))
+    quorate, changes_hash, _ = _DIGEST_END.unpack(payload(body, end, _DIGEST_END.size))
     members = frozenset(struct.unpack(f"<{node_count}I", nodes))
     counts = {CheckpointId(nodeid, number): count for nodeid, number, count in _OPEN.iter_unpack(opens)}
-    at, holds_answers, packed = end + _DIGEST_END.size, False, b""
-    if version >= WITH_SPANS:
-        holds_answers, span_count = _SPANS.unpack(payload(body, at, _SPANS.size))
-        packed = payload(body, at + _SPANS.size, span_count * _SPAN.size)
-        at += _SPANS.size + len(packed)
+    at = end + _DIGEST_END.size
+    holds_answers, span_count = _SPANS.unpack(payload(body, at, _SPANS.size))
+    packed = payload(body, at + _SPANS.size, span_count * _SPAN.size)
+    at += _SPANS.size + len(packed)
     spans = tuple(map(Span._make, _SPAN.iter_unpack(packed)))
     if not all(0 < span.origin <= span.first <= span.last <= SERIAL_MAX and span.nodeid for span in spans):
         raise BadMessageError("a range of serial numbers is invalid")

@@ -38,7 +38,6 @@ from typing import ClassVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.lease import configured_lease
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.data.ckpt import codec
@@ -600,8 +599,6 @@ class Ckpt(Service):
         opens.update({one.id: one.opens[here] for one in self.registry.table if here in one.opens})
         serial, members = self._outbox.next_serial(), self.context.members_with(SERVICE)
         digest = Digest(hashed, serial, members, opens, self.context.quorate, changes, absences)
-        if self.context.protocol_level < LEVEL_2_0_0:
-            return digest
         spans = self._seen.for_digest(serial)
         return digest._replace(spans=spans, holds_answers=self._partition.needs_quorum)
 

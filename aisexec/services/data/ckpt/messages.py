@@ -144,9 +144,9 @@ class Digest(NamedTuple):
     absences: Sequence[Absence] = ()
     """The checkpoints that the sender misses, or will miss unless another member has them."""
     spans: Sequence[Span] = ()
-    """The operations that the sender has seen. Empty, and not sent, beside a member of 1.13.0."""
+    """The operations that the sender has seen."""
     holds_answers: bool = False
-    """True if the sender's changes need quorum. It is sent only together with `spans`."""
+    """True if the sender's changes need quorum."""
 
 
 # The flags of a head are plain ints, because an IntFlag would dominate the time of a sync.

@@ -8,7 +8,6 @@ from typing import ClassVar, Final
 
 from aisexec.journal.joined import Content
 from aisexec.journal.recovery import Value
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.base.service import Context
 from aisexec.services.base.slices import Work
 from aisexec.services.data.ckpt.messages import CheckpointId
@@ -219,8 +218,7 @@ class Persistence(BasePersistence):
 
         Such a checkpoint was created before `ckpt.durable` named it, or by an older library.
         """
-        is_agreed = self._context.protocol_level >= LEVEL_2_0_0
-        if is_agreed and self.is_writable and not checkpoint.attributes.retention_duration:
+        if self.is_writable and not checkpoint.attributes.retention_duration:
             self._registry.set_retention(checkpoint, TIME_END, nodeid, serial)
             if checkpoint.durable:
                 self.changed(checkpoint)

@@ -20,8 +20,7 @@ results, to which no limit applies.
 A write with a ttl (`PutWithTtl`) is a put, or a transaction of comparisons and one put, followed by a byte 3
 and the seconds as an i64. The put names a new lease, whose id begins with a checksum of the key. At one
 position, each member grants that lease, writes the key, and revokes the key's new or replaced lease if that
-has no keys. Below LEVEL_2_0_0, all members ignore the seconds, as an older daemon does. The put then fails
-with LEASE_NOT_FOUND, and the library takes those steps in separate calls.
+has no keys.
 
 The member with the lowest id sends EXPIRE for a lease, and a later renewal makes that message void. A byte 1
 behind a grant, a renewal or a ttl says that its client runs on the sender's machine (lease_origins.py). A

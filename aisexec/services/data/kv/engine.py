@@ -27,7 +27,6 @@ from functools import partial
 from typing import ClassVar, Final, cast
 
 from aisexec.journal.recovery import Value
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.part_sender import PartSender
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Pipeline, Request, Service
@@ -378,13 +377,6 @@ class KeyValue(KeyValueSocket):
         """Return the node on whose machine a client runs, or UNKNOWN."""
         return sender if is_local else UNKNOWN
 
-    def _agreed_request(self, request: kv.Request, rest: bytes) -> tuple[kv.Request, bool]:
-        """Do as `read_suffix` does, but return only what all members understand."""
-        request, is_local = read_suffix(request, rest)
-        if type(request) is kv.PutWithTtl and self.context.protocol_level < LEVEL_2_0_0:
-            return request.operation, False
-        return request, is_local
-
     def _on_followed_work(self, function: Function, sender: int, reader: Reader, data: bytes) -> None:
         """Handle work whose positions follow from the messages, which nodes without the store also get.
 
@@ -450,8 +442,8 @@ class KeyValue(KeyValueSocket):
         # A node never sees itself powered off, so its own calls need no origin.
         rest = reader.rest() if call is None else b""
         is_local = False
-        if rest or type(request) is kv.PutWithTtl:
-            request, is_local = self._agreed_request(request, rest)
+        if rest:
+            request, is_local = read_suffix(request, rest)
         if isinstance(request, kv.Renew):
             outcome, size = self.replica.renew(request.lease), 0
         else:
@@ -468,7 +460,7 @@ class KeyValue(KeyValueSocket):
             for put in unpack_puts(reader.rest()):
                 catch_up.keep(put, self._durable.view_number, limits)
         else:
-            request, _ = self._agreed_request(reader.request(), reader.rest())
+            request, _ = read_suffix(reader.request(), reader.rest())
             catch_up.keep(request, self._durable.view_number, limits)
 
     def _on_expire(self, lease: int, renewal: int) -> None:

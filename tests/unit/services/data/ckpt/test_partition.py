@@ -7,7 +7,6 @@ import pytest
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import text
 from aisexec.services.base.lease import configured_lease
-from aisexec.services.base.messages import OLDEST_LEVEL
 from aisexec.services.data.ckpt.limits import CKPT_MISSING_SECONDS, CKPT_QUEUE_MAX, CKPT_TOMBSTONES_MAX
 from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.errors import CsError
@@ -320,17 +319,6 @@ def test_checkpoint_of_a_daemon_whose_clock_was_set_back_is_not_taken_for_delete
     program.close(program.open(b"new"))
     cluster.heal()
     assert b"new" in cluster.nodes[0].content()
-
-
-def test_merge_beside_an_older_member_uses_only_tombstones() -> None:
-    cluster = Cluster()
-    names = create_many(cluster.first)
-    cluster.split()
-    unlink_all(cluster.first, names)
-    for node in cluster.nodes:
-        node.context.protocol_level = OLDEST_LEVEL
-    cluster.heal()
-    assert len(cluster.nodes[0].content()) == 1 + MANY - CKPT_TOMBSTONES_MAX
 
 
 # Losses.
