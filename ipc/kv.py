@@ -41,6 +41,8 @@ TTL_MIN: Final = 2
 TTL_MAX: Final = 9_000_000_000
 LEASE_SERIAL_BITS: Final = 32
 """The low bits of an id, in which the successive leases of one key differ. See `own_lease`."""
+OWN_LEASE_MIN: Final = 1 << 62
+"""The lowest id that `own_lease` gives. The store itself chooses only lower ones."""
 WATCHES_MAX: Final = 10_000
 """The watches of all clients of one node."""
 RESERVED_WATCHES: Final = 2000
@@ -386,15 +388,15 @@ def may_write(request: Request) -> bool:
 def own_lease(key: bytes, serial: int) -> int:
     """Return an id for a lease that only this key uses. It is positive, and begins with the key's checksum.
 
-    A later write with a ttl, from any program, recognises the lease by that checksum and revokes it.
+    The store recognises the lease by that checksum, and revokes it when the key leaves it.
     """
     assert 0 <= serial < 1 << LEASE_SERIAL_BITS
-    return (1 << 30 | zlib.crc32(key) >> 2) << LEASE_SERIAL_BITS | serial
+    return OWN_LEASE_MIN | zlib.crc32(key) >> 2 << LEASE_SERIAL_BITS | serial
 
 
 def is_own_lease(key: bytes, lease: int) -> bool:
     """Return True if `own_lease` can have given this id for this key."""
-    return lease >> LEASE_SERIAL_BITS == own_lease(key, 0) >> LEASE_SERIAL_BITS
+    return (lease - OWN_LEASE_MIN) >> LEASE_SERIAL_BITS == zlib.crc32(key) >> 2
 
 
 def is_full(keys: int, size: int, leases: int) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 
 import pytest
 
@@ -16,6 +17,7 @@ pytestmark = pytest.mark.tier("ci")
 
 TIMEOUT = 60.0
 LONG = 3600
+TOKENS = 500
 
 
 @pytest.fixture(scope="module")
@@ -118,3 +120,21 @@ def test_error_names_the_key_if_its_lease_is_not_granted(node):
         store = cluster.kv
     with pytest.raises(ValueError, match=r"^kv put 'session': it is closed"):
         store.put("session", "v", ttl=LONG)
+
+
+def test_leases_end_with_their_keys_and_watchers_see_only_the_deletions(store):
+    async def write():
+        await asyncio.gather(*(store.aput(f"token/{number}", "", ttl=LONG) for number in range(TOKENS)))
+
+    asyncio.run(write())
+    with store.watch("token/", prefix=True) as watch:
+        store.put("token/0", "for ever")
+        store.delete("token/1")
+        assert len(leases(store)) == TOKENS - 2
+        store.delete("token/", prefix=True)
+        wait_until(lambda: not leases(store), TIMEOUT, "the leases have ended")
+        store.put("token/end", "")
+        events = list(itertools.islice(watch, TOKENS + 2))
+    assert [event.is_deletion for event in events] == [False, *[True] * TOKENS, False]
+    assert len({event.entry.mod_revision for event in events}) == 4
+    assert events[-1].entry.mod_revision == events[0].entry.mod_revision + 3

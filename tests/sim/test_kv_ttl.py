@@ -4,6 +4,7 @@ import pytest
 
 import libais.kv
 from aisexec.services.data.kv import engine
+from aisexec.services.data.kv.unused_leases import LEAKED_COUNT_MIN, RELEASED_AT_ONCE
 from aisexec_ipc import kv
 from aisexec_ipc.state_keys import COPYING
 from aisexec_tools.sim.cluster.clients import PROGRAMS
@@ -27,6 +28,11 @@ def write(lease, compares=(), ttl=300, **options):
 def leases(cluster):
     (found,) = {one.ask(kv.ListLeases()).leases for one in cluster.clients.values()}
     return found
+
+
+def limit_leases(monkeypatch, count):
+    for function, limits in engine.WRITE_LIMITS.items():
+        monkeypatch.setitem(engine.WRITE_LIMITS, function, limits._replace(leases=count))
 
 
 def listed(calls):
@@ -59,8 +65,7 @@ def test_new_key_is_written_once_in_a_process_that_has_imported_the_library():
 
 @pytest.mark.usefixtures("store_client")
 def test_limit_of_leases_has_its_own_error(monkeypatch):
-    for function, limits in engine.WRITE_LIMITS.items():
-        monkeypatch.setitem(engine.WRITE_LIMITS, function, limits._replace(leases=1))
+    limit_leases(monkeypatch, 1)
     ask = Servers().clients[1].ask
     ask(kv.Grant(300))
     assert ask(write(FIRST)) == kv.Failure(kv.Error.TOO_MANY_LEASES)
@@ -94,3 +99,59 @@ def test_node_that_copies_the_store_repeats_a_write_with_its_ttl():
     calls = checked(simulation)
     assert during == [(True, COPYING)]
     assert reads(calls, 7) == [[b"a", b"y"]]
+
+
+@pytest.mark.usefixtures("store_client")
+@pytest.mark.parametrize(
+    "change",
+    [kv.Delete(b"k"), kv.Delete(b"a", b"z"), kv.Put(b"k"), kv.Txn((), (kv.Delete(b"k"), kv.Put(b"other")))],
+    ids=["delete", "range", "put", "transaction"],
+)
+def test_lease_ends_with_its_key(change):
+    cluster = Servers(*SETUPS["three"])
+    ask = cluster.clients[2].ask
+    ask(write(FIRST))
+    ask(kv.Put(b"k", b"keeps its ttl", keeps_lease=True))
+    assert leases(cluster) == (FIRST,)
+    ask(change)
+    assert leases(cluster) == ()
+
+
+@pytest.mark.usefixtures("store_client")
+def test_key_with_a_ttl_is_refreshed_at_the_limit_of_leases(monkeypatch):
+    limit_leases(monkeypatch, 1)
+    cluster = Servers()
+    ask = cluster.clients[1].ask
+    ask(write(FIRST))
+    assert ask(write(SECOND)).total == 1
+    assert leases(cluster) == (SECOND,)
+    ask(kv.Put(b"attached", lease=SECOND))
+    assert ask(write(FIRST)) == kv.Failure(kv.Error.TOO_MANY_LEASES)
+
+
+@pytest.mark.usefixtures("store_client")
+def test_deletion_of_many_keys_ends_their_leases_but_not_that_of_a_client():
+    cluster = Servers(*SETUPS["three"])
+    ask = cluster.clients[2].ask
+    chosen = ask(kv.Grant(3600, kv.own_lease(b"an id that a client of etcd may choose", 1))).lease
+    ask(kv.Put(b"token/of the client", lease=chosen))
+    for number in range(RELEASED_AT_ONCE + 10):
+        key = b"token/%d" % number
+        ask(kv.PutWithTtl(kv.Put(key, lease=kv.own_lease(key, 1)), 3600))
+    ask(kv.Delete(b"token/", kv.prefix_end(b"token/")))
+    revision = ask(kv.Range(b"token/")).revision
+    assert cluster.wait(lambda: ask(kv.ListLeases()).leases == (chosen,), 1)
+    assert leases(cluster) == (chosen,)
+    assert ask(kv.Range(b"token/")).revision == revision
+
+
+def test_leaked_leases_end_when_the_last_member_is_upgraded():
+    plan = THREE.replace("0 start 1", "0 release 3 previous\n0 start 1")
+    plan += client(1.5, 1, f"lead gone name 60 {kv.OWN_LEASE_MIN}", "delete gone h")
+    plan += client(2, 1, *(f"ttl t{number} 3600 1 9" for number in range(LEAKED_COUNT_MIN)), "delete t u")
+    plan += client(3, 2, "read") + "4 release 3 current\n4 restart 3 0.5\n"
+    plan += "".join(client(7 + node / 10, node, "read") for node in (1, 2, 3))
+    calls = sorted(checked(simulate(plan + "heal 8\n")), key=lambda call: call.began)
+    before, *after = listed(calls)[:4]
+    assert len(before) == LEAKED_COUNT_MIN + 1
+    assert after == [(kv.OWN_LEASE_MIN,)] * 3

@@ -13,9 +13,11 @@ from typing import Final, TypeAlias
 from aisexec.services.base.part_sender import PartSender
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
+from aisexec.services.data.kv.key_timers import Times
 from aisexec.services.data.kv.replica import Replica
-from aisexec.services.data.kv.transactions import LIMITS, Limits
+from aisexec.services.data.kv.transactions import EVENT_WORK, LIMITS, Limits
 from aisexec.services.data.kv.transfer import Receiver
+from aisexec.services.data.kv.unused_leases import Release
 from aisexec.services.data.kv.work import CHANGE_WORK, work_of
 from aisexec.services.durable.view_change import ViewNumber
 from aisexec_ipc import kv
@@ -37,10 +39,10 @@ class Expiry(NamedTuple):
 
 
 class Resumed(NamedTuple):
-    """The store has begun to serve, so every lease gets its full time."""
+    """The store has begun to serve, so the timers of the leases start."""
 
 
-Input: TypeAlias = "kv.Request | Expiry | Resumed | None"
+Input: TypeAlias = "kv.Request | Expiry | Release | Resumed | Times | None"
 """What a receiver repeats. None stands for a read, which matters only through `Replica.prepare`."""
 
 
@@ -73,13 +75,17 @@ class CatchUp:
         self._replica = replica
         self._on_done = on_done
         self._receiver: Receiver | None = Receiver(replica.store)
-        self._kept: deque[tuple[Input, ViewNumber, Limits, float]] = deque()
-        """What was delivered behind the copy, each with its view, its limits and the time of its delivery."""
+        self._kept: deque[tuple[Input, ViewNumber, Limits, float, float]] = deque()
+        """What was delivered behind the copy, each with its view, its limits and the time of its delivery.
+
+        That time is given on the daemon's clock, and on the serving clock.
+        """
         self._alarm: Alarm | None = None
 
     def keep(self, one: Input, view: ViewNumber, limits: Limits = LIMITS) -> None:
         """Queue what the serving nodes have just applied."""
-        self._kept.append((one, view, limits, self._context.now))
+        serving_time = self._replica.timers.of_keys.clock.upper_bound()
+        self._kept.append((one, view, limits, self._context.now, serving_time))
         if self._receiver is None:
             self._apply_oldest()  # so the queue cannot grow any more, whatever the load
 
@@ -108,12 +114,19 @@ class CatchUp:
 
     def _apply_oldest(self) -> int:
         """Repeat one input as the serving nodes have applied it, and return its work."""
-        (one, view, limits, delivered_at), replica, work = self._kept.popleft(), self._replica, CHANGE_WORK
-        with replica.repeating(view, self._context.now - delivered_at):
+        one, view, limits, delivered_at, serving_time = self._kept.popleft()
+        replica, work = self._replica, CHANGE_WORK
+        with replica.repeating(view, self._context.now - delivered_at, serving_time):
             if isinstance(one, Resumed):
                 replica.timers.restart(replica.store.leases)
                 return work
+            if isinstance(one, Times):
+                replica.timers.of_keys.on_times(one)
+                return work + EVENT_WORK * len(one.left)
             replica.prepare()
+            if isinstance(one, Release):
+                replica.release(one)
+                return work * len(one.leases)
             if isinstance(one, Expiry):
                 one = kv.Revoke(one.lease) if replica.timers.is_last_renewal(*one) else None
             if isinstance(one, kv.Renew):

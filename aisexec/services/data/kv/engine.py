@@ -9,6 +9,8 @@ store serves only while durable state may change, and has no rule of its own for
     long_requests, validation       joins the parts of a request, and checks it
     joining                         makes one call of a client's puts or gets that arrive together
     replica, lease_timers           applies calls in order
+    key_timers, serving_clock       the remaining time of each key with a ttl
+    unused_leases                   the leases that have outlived such keys
     lease_origins                   the machine from which each lease was last renewed
     sender, work                    multicasts calls, within a budget
     persistence, records            the journal
@@ -27,6 +29,7 @@ from functools import partial
 from typing import ClassVar, Final, cast
 
 from aisexec.journal.recovery import Value
+from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.part_sender import PartSender
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Pipeline, Request, Service
@@ -35,14 +38,27 @@ from aisexec.services.data.kv.calls import Call
 from aisexec.services.data.kv.catch_up import CatchUp, Copy, Expiry, Resumed
 from aisexec.services.data.kv.clients import Clients
 from aisexec.services.data.kv.joining import join, unpack_puts
+from aisexec.services.data.kv.key_timers import unpack_times
 from aisexec.services.data.kv.lease_origins import UNKNOWN
+from aisexec.services.data.kv.lease_timers import LeaseTimers
 from aisexec.services.data.kv.long_requests import LongRequests
-from aisexec.services.data.kv.messages import EXPIRE, HAVE, HEAD, REVISION, SERIAL, SERVICE, Function
+from aisexec.services.data.kv.messages import (
+    EXPIRE,
+    HAVE,
+    HEAD,
+    INFORMED,
+    LEASE_ID,
+    REVISION,
+    SERIAL,
+    SERVICE,
+    Function,
+)
 from aisexec.services.data.kv.replica import Outcome, Replica
 from aisexec.services.data.kv.sender import Sender
 from aisexec.services.data.kv.store import Stamp
 from aisexec.services.data.kv.transactions import LIMITS, RESERVE_LIMITS, Limits
 from aisexec.services.data.kv.transfer import Have, Receiver, choose_sender, parts_of
+from aisexec.services.data.kv.unused_leases import RELEASED_AT_ONCE, Release
 from aisexec.services.data.kv.validation import validate
 from aisexec.services.data.kv.watches import Caller
 from aisexec.services.durable.engine import Durable
@@ -75,11 +91,11 @@ WRITE_LIMITS: Final = {
 }
 """The kind of a message alone selects the limits, so every replica decides alike whenever it applies it."""
 
-_WRITING: Final = frozenset({*WRITE_LIMITS, Function.EXPIRE})
+_WRITING: Final = frozenset({*WRITE_LIMITS, Function.EXPIRE, Function.RELEASE})
 _WORK: Final = _WRITING | {Function.READ, Function.RENEW}
 _PUTS: Final = frozenset({Function.APPLICATION_PUTS, Function.RESERVE_PUTS})
 _WRITE, _READ, _EXPIRE = Function.WRITE, Function.READ, Function.EXPIRE  # faster than an enum's attributes
-_RENEW = Function.RENEW
+_RENEW, _RELEASE = Function.RENEW, Function.RELEASE
 
 
 class Phase(Enum):
@@ -196,12 +212,15 @@ class KeyValue(KeyValueSocket):
         super().__init__(context)
         self._durable = durable
         self._fences = fences
-        self.replica = Replica(context, durable, self._on_lease_due)
+        timers = LeaseTimers(context, self._takes_writes, self._on_lease_due)
+        self.replica = Replica(context, durable, timers, self._release_unused_leases)
+        self._key_timers = timers.of_keys
         self._phase = Phase.WAITING
         self._ring_seq = 0
         self._outbox = self._new_outbox()
         self._sender = Sender(context, self._clients, self._ring_seq)
         self._parts = PartSender(context)
+        self._times = PartSender(context)
         self._beginnings: dict[int, tuple[int, bytes]] = {}
         """The serial number and the bytes of each member's BEGINNING, until its next call or ring."""
         self._sources = self._needed = NO_NODES
@@ -209,6 +228,8 @@ class KeyValue(KeyValueSocket):
         """The view with which durable state has last resumed."""
         self._haves: dict[int, Have] = {}
         self._revisions: dict[int, int] = {}
+        self._informed: set[int] = set()
+        """The nodes that know the remaining times of the keys with a ttl."""
         self._source = 0
         """The node that sends its store in a transfer."""
         self._receiver: Receiver | None = None
@@ -227,11 +248,14 @@ class KeyValue(KeyValueSocket):
         durable.join(self)
 
     def _new_outbox(self) -> Outbox:
-        return Outbox(self.context, 1, HEAD.size + HAVE.size + REVISION.size)  # it only ever holds HAVE
+        return Outbox(self.context, 1, HEAD.size + HAVE.size + REVISION.size + INFORMED.size)  # only for HAVE
 
     @property
     def _is_serving(self) -> bool:
         return self._phase is Phase.EQUAL and self._durable.is_writable
+
+    def _takes_writes(self) -> bool:
+        return self._is_serving and self._durable.accepts_changes and not self._durable.awaits_second_disk
 
     @property
     def waited_until(self) -> float:
@@ -320,6 +344,12 @@ class KeyValue(KeyValueSocket):
             self._sender.add_expiry(lease, renewal)
             self._sender.send_expiries(self.replica.store)
 
+    def _release_unused_leases(self) -> None:
+        if self.context.nodeid == self.replica.coordinator:
+            self._sender.unused = self.replica.unused_leases()
+            if self._sender.has_expiries:
+                self.context.want_token()
+
     @property
     def _has_unsent(self) -> bool:
         return self._sender.has_expiries or (self._sender.has_calls and self._may_send)
@@ -328,11 +358,14 @@ class KeyValue(KeyValueSocket):
     def wants_token(self) -> bool:
         if self._copy is not None and self._copy.parts.waits_for_room:
             return True
-        return self._has_unsent or self._outbox.waits_for_room or self._parts.waits_for_room
+        if self._parts.waits_for_room or self._times.waits_for_room:
+            return True
+        return self._has_unsent or self._outbox.waits_for_room
 
     def on_token_passed(self) -> None:
         if self.wants_token:
             self._outbox.flush()
+            self._times.send_next()
             (self._parts if self._copy is None else self._copy.parts).send_next()
             self._sender.send_expiries(self.replica.store)
             self._send_calls()
@@ -359,7 +392,10 @@ class KeyValue(KeyValueSocket):
             elif function is Function.HAVE:
                 *stamp, compacted = reader.fields(HAVE)
                 revision = reader.fields(REVISION)[0]
-                self._on_have(sender, Have(Stamp(*stamp), compacted), revision)
+                is_informed = self.context.protocol_level >= LEVEL_2_1_0 and reader.fields(INFORMED)[0]
+                self._on_have(sender, Have(Stamp(*stamp), compacted), revision, is_informed=is_informed)
+            elif function is Function.TIMES:
+                self._on_times(sender, reader.rest())
             elif function is Function.PART:
                 self._on_part(sender, reader.take(1) != b"\0", reader.take(size - reader.at))
             else:
@@ -372,6 +408,8 @@ class KeyValue(KeyValueSocket):
         request, is_local = read_suffix(reader.request(), reader.rest())
         if isinstance(request, kv.Renew):
             self.replica.origins.on_skipped(request.lease, self._origin(sender, is_local))
+            if request.lease in self._key_timers.ends:  # another member may have acknowledged the renewal
+                self._key_timers.start(request.lease, self.replica.store.leases[request.lease].ttl)
 
     def _origin(self, sender: int, is_local: bool) -> int:
         """Return the node on whose machine a client runs, or UNKNOWN."""
@@ -403,6 +441,8 @@ class KeyValue(KeyValueSocket):
             self._durable.hurry()  # the answer waits for the commit of all earlier changes
         if function is _EXPIRE:
             self._on_expire(*reader.fields(EXPIRE))
+        elif function is _RELEASE:
+            self._on_release(reader.rest())
         else:
             self._on_call(function, sender, reader)
         if sender == self.context.nodeid:
@@ -470,6 +510,16 @@ class KeyValue(KeyValueSocket):
             self._prepare()
             self._hold(self.replica.write(kv.Revoke(lease), has_client=False), None, 0)
 
+    def _on_release(self, body: bytes) -> None:
+        release = Release(tuple(lease for (lease,) in LEASE_ID.iter_unpack(body)))
+        if len(release.leases) > RELEASED_AT_ONCE:
+            raise ValueError(f"it names more than {RELEASED_AT_ONCE} leases")
+        if self._is_serving and self._catch_up is not None:
+            self._catch_up.keep(release, self._durable.view_number)
+        elif self._is_serving and self._has_store:
+            self._prepare()
+            self._hold(self.replica.release(release), None, 0)
+
     def _prepare(self) -> None:
         outcome = self.replica.prepare()
         if outcome is not None:
@@ -484,13 +534,18 @@ class KeyValue(KeyValueSocket):
 
     # ------------------------------------------------------------- ring changes
 
+    def on_ring_lost(self) -> None:
+        self._key_timers.clock.on_ring_lost()
+
     def on_configuration(self, change: Configuration) -> None:
         """Stop applying calls: from the transitional configuration on, members may deliver different ones."""
         self._phase, self._ring_seq = Phase.WAITING, change.ring_id.seq
         self._outbox, self._haves, self._receiver = self._new_outbox(), {}, None
         self._sender = Sender(self.context, self._clients, self._ring_seq)
         self._beginnings.clear()
+        self._informed.clear()
         self._parts.stop()
+        self._times.stop()
         if self._copy is not None:
             self._copy.parts.stop()
         if self._catch_up is not None:
@@ -510,14 +565,19 @@ class KeyValue(KeyValueSocket):
             self._clients.calls.on_quorum_lost()
             self._clients.end_watches(Error.NO_QUORUM)
 
-    def _on_have(self, sender: int, have: Have, revision: int) -> None:
+    def _on_have(self, sender: int, have: Have, revision: int, *, is_informed: bool) -> None:
         if self._phase is not Phase.COMPARING or sender not in self._durable.nodes:
             return
         haves = self._haves
         haves[sender], self._revisions[sender] = have, revision
+        if is_informed and sender in self._sources:  # any other node may have missed a view, and its renewals
+            self._informed.add(sender)
         if haves.keys() != self._durable.nodes:
             return
         self._source = choose_sender(haves, self._sources)
+        self._informed = {one for one in self._informed if haves[one].stamp == haves[self._source].stamp}
+        if self.context.nodeid not in self._informed:
+            self._key_timers.forget_all(expects_times=bool(self._informed))
         receivers = frozenset(nodeid for nodeid in haves if haves[nodeid] != haves[self._source])
         self._late = receivers - self._needed
         if receivers == self._late:
@@ -563,6 +623,20 @@ class KeyValue(KeyValueSocket):
             self._catch_up.on_part(data, is_last=is_last)
         self._send_calls()
 
+    def _send_times(self) -> None:
+        informed = self._informed
+        if self.context.nodeid == min(informed, default=None) and informed != self._durable.nodes:
+            parts = self._key_timers.parts()
+            self._times.enqueue(messages.pack(Function.TIMES, self._ring_seq, part) for part in parts)
+
+    def _on_times(self, sender: int, body: bytes) -> None:
+        if sender == self.context.nodeid:
+            self._times.on_delivered()
+        elif self._catch_up is not None:
+            self._catch_up.keep(unpack_times(body), self._view)
+        elif self._has_store and not self._key_timers.is_informed:
+            self._key_timers.on_times(unpack_times(body))
+
     def _on_equal(self) -> None:
         durable, here = self._durable, self.context.nodeid
         self._phase, self.replica.coordinator = Phase.EQUAL, min(durable.nodes - self._late)
@@ -572,9 +646,11 @@ class KeyValue(KeyValueSocket):
             self._send_store(self._copy.parts, self._late)
         if here in self._late:
             self._catch_up = CatchUp(self.context, self.replica, self._serve_clients)
+            self._key_timers.start_clock()
             self._catch_up.keep(Resumed(), self._view)
         elif here in durable.nodes:
             self.replica.timers.restart(self.replica.store.leases)
+            self._send_times()
             self._serve_clients()
 
     def _serve_clients(self) -> None:
@@ -588,6 +664,7 @@ class KeyValue(KeyValueSocket):
             self._clients.catch_up(store, position, self._view.ring_seq)
         self._durable.progress()
         self.expire_lost_leader()
+        self._release_unused_leases()
         self.on_committed()
 
     # ------------------------------------------------------------- the Owner interface
@@ -605,7 +682,13 @@ class KeyValue(KeyValueSocket):
         return len(self.replica.store.entries)
 
     def load(self, entries: dict[bytes, Value]) -> Loading:
-        return self.replica.persistence.load(entries)
+        install = yield from self.replica.persistence.load(entries)
+
+        def install_without_times() -> None:
+            install()
+            self._key_timers.forget_all()
+
+        return install_without_times
 
     def value_of(self, key: bytes) -> Buffer | None:
         return self.replica.persistence.value_of(key)
@@ -617,7 +700,7 @@ class KeyValue(KeyValueSocket):
         self.replica.persistence.write_head()
 
     def pause_retention(self, since: float) -> None:
-        """Do nothing, because every lease gets its full time when the store resumes."""
+        """Do nothing, because no lease loses time while the store is paused."""
 
     def on_resumed(self) -> None:
         self._view, self._is_unprepared = self._durable.view_number, True
@@ -626,6 +709,7 @@ class KeyValue(KeyValueSocket):
         elif self._has_store:
             self.replica.timers.restart(self.replica.store.leases)
             self.expire_lost_leader()
+            self._release_unused_leases()
             self._send_calls()
         elif self._phase is Phase.WAITING:
             self._phase, self._sources = Phase.COMPARING, self._durable.view_members
@@ -633,6 +717,8 @@ class KeyValue(KeyValueSocket):
             if self.context.nodeid in self._durable.nodes:
                 store, self._outbox.closed = self.replica.store, False
                 have = HAVE.pack(*store.stamp, store.history.compacted) + REVISION.pack(store.revision)
+                if self.context.protocol_level >= LEVEL_2_1_0:
+                    have += INFORMED.pack(self._key_timers.is_informed)
                 self._outbox.submit(messages.pack(Function.HAVE, self._ring_seq, have))
 
     def on_commit_overdue(self) -> None:

@@ -35,6 +35,10 @@ class Function(IntEnum):
     APPLICATION_PUTS = 9
     """SERIAL and several puts. Each has the effect of an APPLICATION_WRITE, but they share one position."""
     RESERVE_PUTS = 10
+    TIMES = 11
+    """One byte that is 1 in the last part, and a TIME for some keys with a ttl. It needs LEVEL_2_1_0."""
+    RELEASE = 12
+    """The LEASE_IDs of leases that end if they have no keys. It needs LEVEL_2_1_0."""
 
 
 SERIAL: Final = struct.Struct("<Q")
@@ -44,6 +48,11 @@ HAVE: Final = struct.Struct("<QQQq")
 """The stamp of the sender's store, and the revision at which its history begins."""
 REVISION: Final = struct.Struct("<q")
 """The revision of that store, which follows HAVE."""
+INFORMED: Final = struct.Struct("<?")
+"""True if the sender knows the remaining times of the keys with a ttl. From LEVEL_2_1_0, it ends HAVE."""
+TIME: Final = struct.Struct("<qd")
+"""A lease, and its remaining seconds."""
+LEASE_ID: Final = struct.Struct("<q")
 
 
 _IDS: Final = tuple(exec_id(SERVICE, function) for function in Function)

@@ -9,7 +9,7 @@ from typing import Any, Final
 from aisexec.services.data.kv.bulk_events import BulkEvents, Deletions, within
 from aisexec.services.data.kv.entries import Chunk, Entries
 from aisexec.services.data.kv.history import History, size_of
-from aisexec_ipc.kv import Entry, Event
+from aisexec_ipc.kv import OWN_LEASE_MIN, Entry, Event
 from aisexec_ipc.structure import NamedTuple
 
 BUILT_EVENTS_MAX: Final = 100
@@ -60,6 +60,8 @@ class Store:
         self._event_bytes = 0
         self.selections: list[Selection] = []
         """The deletions among those changes."""
+        self.replaced: list[Entry] = []
+        """The overwritten or deleted entries that may have had their own lease. The caller empties it."""
 
     @property
     def size(self) -> int:
@@ -126,6 +128,8 @@ class Store:
         else:
             key, _, created, _, version, _ = previous
             entry = tuple.__new__(Entry, (key, value, created, revision, version + 1, lease))
+            if previous.lease >= OWN_LEASE_MIN:
+                self.replaced.append(previous)
         self._set(entry, previous)
         event = tuple.__new__(Event, (entry, previous))
         self._events.append(event)
@@ -141,7 +145,12 @@ class Store:
 
     def delete(self, key: bytes, end: bytes) -> Deletions:
         """Delete a range, and return what it had."""
-        return self._note(self._take(key, end), Selection(key, end))
+        chunks = self._take(key, end)
+        for chunk in chunks:
+            if chunk.leases and max(chunk.leases) >= OWN_LEASE_MIN:
+                # The order is that of the keys, because the members' chunks can differ.
+                self.replaced += [entry for entry in chunk.read() if entry.lease >= OWN_LEASE_MIN]
+        return self._note(chunks, Selection(key, end))
 
     def _take(self, key: bytes, end: bytes) -> list[Chunk]:
         chunks, leases = self.entries.take(key, end), self.leases

@@ -1,14 +1,14 @@
 """Checker: a lease lasts for its time after each renewal, ends when nobody renews it, and never returns.
 
 The lease of `kv.leader_key` may also end once the named node has lost power, if a client on that machine was
-the last to grant or renew it. A write with a ttl ends the key's own lease that it replaces, and leaves no new
-one if it writes nothing.
+the last to grant or renew it. A write or a deletion may end the key's own lease, and a write with a ttl
+leaves no new one if it writes nothing.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from math import inf
 
@@ -22,6 +22,7 @@ from aisexec_tools.sim.services.kv.calls import (
     operations,
     violation,
 )
+from aisexec_tools.sim.services.kv.model import covers
 from aisexec_tools.sim.services.kv.recorded import observed
 from aisexec_tools.sim.services.kv.replay import Replay
 
@@ -41,7 +42,7 @@ class _Life:
     revoked: float = inf
     """When the first revocation began that was not refused."""
     replaced: float = inf
-    """When the first write with a ttl began that may have ended the lease, which then had no keys."""
+    """When the first write began that may have ended the lease, which then had no keys."""
     renewals: list[Call] = field(default_factory=list)
     """The grants and renewals that have, or may have, taken effect."""
     leaders: set[bytes] = field(default_factory=set)
@@ -106,7 +107,7 @@ def _lives(seen: Observed) -> dict[int, _Life]:
             lives[request.lease].revoked = min(lives[request.lease].revoked, call.began)
         elif isinstance(request, kv.Put) and request.lease and request.key == seen.leader_key:
             lives[request.lease].leaders.add(request.value)
-    _note_writes_with_ttl([call for call in seen.calls if call.ttl], lives)
+    _note_writes_with_ttl(seen, lives)
     for call in seen.served:
         for lease, exists in _findings(call, lives):
             if exists:
@@ -116,7 +117,8 @@ def _lives(seen: Observed) -> dict[int, _Life]:
     return lives
 
 
-def _note_writes_with_ttl(calls: list[Call], lives: dict[int, _Life]) -> None:
+def _note_writes_with_ttl(seen: Observed, lives: dict[int, _Life]) -> None:
+    calls = [call for call in seen.calls if call.ttl]
     puts = {call: one for call in calls for one in operations(call.request) if isinstance(one, kv.Put)}
     writes = [call for call in calls if call.is_unknown or has_written(call)]
     for call, put in puts.items():
@@ -129,8 +131,27 @@ def _note_writes_with_ttl(calls: list[Call], lives: dict[int, _Life]) -> None:
         life.renewals.append(call)
         if call.is_done:
             life.ttl, life.renewed, life.granted = max(call.ttl, kv.TTL_MIN), call.began, call.ended
-            later = (one for one in writes if one.is_unknown or one.header.revision > call.header.revision)
-            life.replaced = min((one.began for one in later if puts[one].key == put.key), default=inf)
+            life.replaced = min((one.began for one in _replacing(seen, call, put.key)), default=inf)
+
+
+def _replacing(seen: Observed, write: Call, key: bytes) -> Iterator[Call]:
+    """Yield the calls that may have overwritten or deleted a key after `write`."""
+    for call in seen.calls:
+        if call.is_unknown:
+            changes: Iterable[kv.Request] = operations(call.request)
+        elif call.is_done and call.header.revision > write.header.revision:
+            changes = (operation for operation, _ in carried_out(call.request, call.result))
+        else:
+            continue
+        if any(takes_from_lease(change, key) for change in changes):
+            yield call
+
+
+def takes_from_lease(operation: kv.Request, key: bytes) -> bool:
+    """Return True if an operation deletes the key, or writes it without keeping its lease."""
+    if isinstance(operation, kv.Put):
+        return operation.key == key and not operation.keeps_lease
+    return isinstance(operation, kv.Delete) and covers(operation, key)
 
 
 def _findings(call: Call, lives: dict[int, _Life]) -> Iterator[tuple[int, bool]]:

@@ -14,6 +14,7 @@ from aisexec.services.data.kv.lease_origins import LeaseOrigins
 from aisexec.services.data.kv.lease_timers import LeaseTimers
 from aisexec.services.data.kv.persistence import Persistence
 from aisexec.services.data.kv.replica import Replica
+from aisexec.services.data.kv.serving_clock import ServingClock
 from aisexec.services.data.kv.transactions import LIMITS, Limits
 from aisexec.services.data.kv.watches import Caller, Watches
 from aisexec.services.durable.view_change import ViewNumber
@@ -104,9 +105,9 @@ def _late_write() -> Patches:
 def _renewal_ignored() -> Patches:
     renew = LeaseTimers.renew
 
-    def only_first(self: LeaseTimers, lease: int, ttl: int) -> None:
-        if lease not in self._renewals:
-            renew(self, lease, ttl)
+    def only_first(self: LeaseTimers, lease: int, ttl: int, *, is_of_key: bool = False) -> None:
+        if lease not in self._ends:
+            renew(self, lease, ttl, is_of_key=is_of_key)
 
     return [(LeaseTimers, "renew", only_first)]
 
@@ -120,6 +121,25 @@ def _lease_left_behind() -> Patches:
             revoke(self, lease)
 
     return [(Replica, "_revoke", only_with_keys)]
+
+
+@MUTATIONS.add("kv-lease-outlives-key", "a deleted key with a ttl leaves its lease", "store ttl")
+def _lease_outlives_key() -> Patches:
+    return [(Replica, "_revoke_unused", lambda self, candidates: [])]
+
+
+@MUTATIONS.add("kv-times-not-sent", "a restarted node gives each key its full ttl", "store ttl")
+def _times_not_sent() -> Patches:
+    return [(engine.KeyValue, "_send_times", lambda self: None)]
+
+
+@MUTATIONS.add("kv-pause-counts", "a key's ttl runs while the ring stands still", "store ttl")
+def _pause_counts() -> Patches:
+    def read(self: ServingClock) -> float:
+        self.counted = self._context.now
+        return self.counted
+
+    return [(ServingClock, "advance", read), (ServingClock, "upper_bound", read)]
 
 
 @MUTATIONS.add("kv-remote-as-local", "a gateway's remote client counts as on its machine", "store leases")

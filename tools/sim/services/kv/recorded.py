@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from math import inf
+from typing import Final
 
 from aisexec_ipc.kv import SERVICE_NAME, PutWithTtl
 from aisexec_tools.sim.checkers.calls import programs
 from aisexec_tools.sim.checkers.standing import TERM_TIME, must_have_durable_state, must_have_taken_over
 from aisexec_tools.sim.cluster.history import History, Notified
 from aisexec_tools.sim.services.kv.calls import Call, Observed, Received
+
+REJOIN_TIME: Final = 2.0
+"""The seconds after its start by which a daemon has a small store."""
 
 
 def observed(history: History) -> Observed:
@@ -40,11 +45,37 @@ def observed(history: History) -> Observed:
             cut_off[str(program)] = program.ended.how
     serves_from = _serves_from(history, calls)
     seen = Observed(calls, serves_from, history.pauses, history.drift, behind=behind, cut_off=cut_off)
+    seen.has_previous_release = bool(history.previous_release)
+    seen.outages = _outages(history)
+    seen.keeps_times = _has_only_single_restarts(history)
     if "kv.leader_key" in history.keys:
         seen.leader_key = history.keys["kv.leader_key"].text.encode()
         events = (record for record in history.records if isinstance(record, Notified))
         seen.power_cuts = [(event.at, event.incarnation[0]) for event in events if event.event == "off"]
     return seen
+
+
+def _outages(history: History) -> list[tuple[float, float]]:
+    """Return the pauses that a plan has begun and ended at the same times for all nodes."""
+    paused: dict[tuple[float, float], set[int]] = defaultdict(set)
+    for begin, end, node in history.pauses:
+        paused[begin, end].add(node)
+    outages: list[tuple[float, float]] = []
+    for (begin, end), nodes in sorted(paused.items()):
+        if history.weights and nodes >= history.weights.keys() and not (outages and begin < outages[-1][1]):
+            outages.append((begin, end))
+    return outages
+
+
+def _has_only_single_restarts(history: History) -> bool:
+    """Return True if the only faults are clean restarts of one node at a time, in a cluster of several."""
+    back_at = 0.0
+    for at, verb, arguments in history.steps:
+        if verb == "restart" and at >= back_at:
+            back_at = at + float(arguments[1]) + REJOIN_TIME
+        elif not (verb in ("use", "exit") or verb.startswith("kv.") or (verb == "start" and at == 0)):
+            return False
+    return len(history.weights) > 1
 
 
 def _serves_from(history: History, calls: list[Call]) -> float:

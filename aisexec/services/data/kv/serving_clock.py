@@ -1,0 +1,80 @@
+"""A clock that runs only while the store takes writes. Each node has its own."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from aisexec.services.base.service import Context
+
+TICK: Final = 0.1
+"""The seconds between two calls of `ServingClock.advance`, while the time matters."""
+HOLD_DEFAULT: Final = 560
+"""The milliseconds for which an idle ring holds its token under the default timeouts."""
+ROTATION_MAX: Final = 0.2
+"""If a rotation takes longer than these seconds beyond that, the ring has stood still."""
+
+
+class ServingClock:
+    """Counts a period only after the token has shown that the ring was working in it.
+
+    A node learns of a lost token seconds later, and no program could write meanwhile.
+    Invariant: from a call of `upper_bound`, `counted` takes at least n seconds to exceed the result by n.
+    """
+
+    def __init__(self, context: Context, takes_writes: Callable[[], bool]) -> None:
+        self._context = context
+        self._takes_writes = takes_writes
+        self.counted = 0.0
+        """The seconds for which the store is known to have taken writes."""
+        self._counted_until: float | None = None
+        """The time up to which `counted` is complete, or None while the clock is stopped."""
+        self._step_max = 0.0
+        """The most by which a working ring advances the clock at one tick."""
+
+    @property
+    def is_running(self) -> bool:
+        return self._counted_until is not None
+
+    def start(self) -> None:
+        """Count from now, unless the clock is running."""
+        if self._counted_until is None:
+            hold = self._context.map.number("runtime.config.totem.hold", HOLD_DEFAULT) / 1000
+            self._step_max = hold + ROTATION_MAX + TICK
+            self._counted_until = self._context.now
+
+    def on_ring_lost(self) -> None:
+        """Count the end of the ring, and stop."""
+        self.advance()
+        if self._counted_until is not None:
+            now, last_token = self._context.now, self._context.ring_ended_at
+            # Unless its token is overdue, the ring has worked until a node has come or left.
+            end = now if now - last_token <= self._step_max else last_token
+            if 0 < (step := end - self._counted_until) <= 2 * self._step_max:
+                self.counted += step
+        self.stop()
+
+    def stop(self) -> None:
+        """Count nothing until the next `start`."""
+        self._counted_until = None
+
+    def advance(self) -> None:
+        """Count the rotations of the token since the last call."""
+        if self._counted_until is None:
+            return
+        if not self._takes_writes():
+            self._counted_until = self._context.now
+            return
+        step = self._context.rotation_began_at - self._counted_until
+        if step > 0:
+            self._counted_until += step
+            # The ring has stood still in a longer step. That still counts a little, in case all are so long.
+            self.counted += step if step <= self._step_max else TICK
+
+    def upper_bound(self) -> float:
+        """Return the most that `counted` can have reached once it includes the present moment."""
+        self.advance()
+        if self._counted_until is None:
+            return self.counted
+        # The last complete rotation and the current one are not counted yet.
+        return self.counted + min(self._context.now - self._counted_until, 2 * self._step_max)

@@ -1,0 +1,127 @@
+"""Keys with a ttl through restarts of real nodes, and beside earlier releases."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import time
+
+import pytest
+
+import libais
+from aisexec_ipc import kv
+from libais import ckpt
+from libais.errors import VersionError
+from tests.harness.config_file import Settings
+from tests.harness.inside import inside
+from tests.harness.node import TIMEOUT, python_of
+from tests.harness.released import BUILD_TIMEOUT, REFUSED, released
+from tests.harness.wait import wait_until
+
+pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(BUILD_TIMEOUT + 120)]
+
+QUORUM = {"provider": "corosync_votequorum"}
+LONG = 3600
+TOKENS = 300
+
+OLD_PROGRAM = """
+import libais
+with libais.connect() as cluster:
+    cluster.kv.put("old", "1", ttl=3600)
+    assert cluster.kv.compare_and_swap("old", "1", "2", ttl=3600)
+    assert cluster.kv.delete("old") == 1
+    cluster.settings("state", durable=False)["old"] = b"1"
+"""
+
+
+def call(node, request):
+    with inside(node), libais.connect(timeout=TIMEOUT) as cluster:
+        return cluster.kv.call(request).result
+
+
+def lease_counts(cluster):
+    return [len(call(node, kv.ListLeases()).leases) for node in cluster.nodes.values()]
+
+
+def write_and_delete_tokens(node):
+    async def write(store):
+        await asyncio.gather(*(store.aput(f"token/{number}", "", ttl=LONG) for number in range(TOKENS)))
+
+    with inside(node), libais.connect(timeout=TIMEOUT) as connection:
+        asyncio.run(write(connection.kv))
+        connection.kv.delete("token/0")
+        connection.kv.delete("token/", prefix=True)
+
+
+def run_old_program(node):
+    done = node.popen([python_of(released()), "-P", "-c", OLD_PROGRAM], stderr=subprocess.STDOUT)
+    assert (done.communicate(timeout=TIMEOUT)[0], done.returncode) == ("", 0)
+
+
+@pytest.mark.tier("ci")
+def test_key_keeps_its_time_through_a_rolling_restart(new_cluster):
+    cluster = new_cluster("aaa", Settings(quorum=QUORUM))
+    cluster.start()
+    lease = kv.own_lease(b"key", 1)
+    began = time.monotonic()
+    call(cluster[1], kv.PutWithTtl(kv.Put(b"key", lease=lease), LONG))
+
+    def seconds_used(node):
+        return LONG - call(node, kv.TimeToLive(lease)).ttl
+
+    wait_until(lambda: seconds_used(cluster[1]) >= 4, TIMEOUT, "some time has passed")
+    for node in cluster.nodes.values():
+        node.stop()
+        cluster.start()
+        wait_until(lambda: seconds_used(node) >= 3, 2, "the node has the remaining time")  # noqa: B023
+    for node in cluster.nodes.values():
+        assert 3 <= seconds_used(node) <= time.monotonic() - began + 1
+
+
+def test_members_keep_the_leases_alike_until_the_last_is_upgraded(new_cluster):
+    cluster = new_cluster("aa", Settings(quorum=QUORUM | {"two_node": 1}, checkout=released()))
+    cluster[1].install(None)
+    cluster.start()
+    for node in cluster.nodes.values():
+        write_and_delete_tokens(node)
+        run_old_program(node)
+    assert lease_counts(cluster) == [2 * TOKENS + 2] * 2
+    with inside(cluster[2]), libais.connect(timeout=TIMEOUT) as connection:
+        connection.settings("state", durable=False)["new"] = "text"
+        connection.kv.put("short", "", ttl=2)
+        wait_until(lambda: connection.kv.get("short") is None, TIMEOUT, "the key has expired")
+    cluster[2].stop()
+    cluster[2].install(None)
+    cluster.start()
+    wait_until(lambda: lease_counts(cluster) == [0, 0], TIMEOUT, "the leaked leases have ended")
+    run_old_program(cluster[1])
+    assert lease_counts(cluster) == [0, 0]
+
+
+def test_leases_that_leaked_into_a_journal_end(new_cluster):
+    cluster = new_cluster("a", Settings(quorum=QUORUM, checkout=released()))
+    cluster.start()
+    write_and_delete_tokens(cluster[1])
+    assert lease_counts(cluster) == [TOKENS]
+    cluster[1].stop()
+    cluster[1].install(None)
+    cluster.start()
+    wait_until(lambda: lease_counts(cluster) == [0], TIMEOUT, "the leaked leases have ended")
+
+
+def test_calls_that_a_refused_daemon_lacks_say_so(new_cluster):
+    cluster = new_cluster("a", Settings(quorum=QUORUM, checkout=released(REFUSED)))
+    cluster.start()
+    with inside(cluster[1]), libais.connect(timeout=TIMEOUT) as connection, ckpt.Handle() as handle:
+        mapping = handle.mapping("state")
+        mapping["key"] = b""
+        for attempt in (
+            lambda: connection.kv.put("key", "", ttl=LONG),
+            lambda: connection.kv.compare_and_swap("key", None, "", ttl=LONG),
+            lambda: connection.settings("state"),
+            lambda: handle.open("other", ckpt.Attributes()),
+            mapping.popitem,
+            mapping.clear,
+        ):
+            with pytest.raises(VersionError, match="older than aisexec"):
+                attempt()
