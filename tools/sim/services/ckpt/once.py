@@ -1,8 +1,9 @@
 """Checks that a change is applied at most once, and never if its call failed.
 
 The data of every write in a run is unique, so it identifies its call. It must appear in at most one section.
-If the call failed, it must appear in no section and no read. A durable checkpoint may hold such data while it
-is unreadable, until the nodes have decided which changes of a broken ring survive.
+If the call failed, it must appear in no read, and from the answer on in no section. Until then, the change
+can be tentative: a merge undoes it, and it fails when it is sent again. A durable checkpoint may hold such
+data while it is unreadable, until the nodes have decided which changes of a broken ring survive.
 TIMEOUT is no failure: the change has been applied, but too few disks or nodes are known to have it.
 """
 
@@ -64,7 +65,7 @@ def _check(record: Snapshot, refused: dict[int, Call]) -> None:
                 where = f"section {key!r} of {one.name!r} on {name(record.incarnation)} at {record.at:.6f}"
                 if number in refused:
                     call = refused[number]
-                    if not one.durable or (goes_on and call.until < record.at):
+                    if call.until < record.at and (goes_on or not one.durable):
                         raise _violation(number, call, f"it is in {where}", record)
                 if number in places:
                     what = f"message {number} is in {where}, and in section {places[number]!r}"
