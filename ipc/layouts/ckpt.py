@@ -104,10 +104,15 @@ class CkptRequest(IntEnum):
 
 
 class CkptEvent(IntEnum):
-    """The ids of the events that report the results of asynchronous calls."""
+    """The ids of the events. The first two report the results of asynchronous calls."""
 
     CHECKPOINT_OPEN = 0
     SYNCHRONIZE = 1
+    DISCARDED = 2
+    """A merge has discarded changes that this node had acknowledged.  The event is only a header.
+
+    It is sent for a checkpoint that the client has named in IDENTIFY, which the C library never does.
+    """
 
 
 class CkptCreationFlag(IntFlag):

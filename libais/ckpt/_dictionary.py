@@ -5,14 +5,22 @@ from __future__ import annotations
 import contextlib
 from abc import abstractmethod
 from collections.abc import ItemsView, Iterable, Iterator, MutableMapping, ValuesView
-from typing import Any, TypeVar, cast
+from typing import Any, Final, TypeAlias, TypeVar, cast, overload
 
+from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.ckpt import STORE_SECTIONS_MAX
+from libais._common.buffers import as_bytes
 from libais._common.finalizers import postponable_write
 from libais._common.sa_types import decode, encode
 from libais.ckpt._bulk import batches
 
 K = TypeVar("K", bound="str | bytes")
+T = TypeVar("T")
+
+Value: TypeAlias = "bytes | str"
+"""A value to assign.  Text is encoded as UTF-8, and is read back as bytes."""
+
+_NO_DEFAULT: Final = object()
 
 
 class Dictionary(MutableMapping[K, bytes]):
@@ -37,6 +45,29 @@ class Dictionary(MutableMapping[K, bytes]):
     def values(self) -> ValuesView[bytes]:
         """Return a view of the values.  Iterating over it takes a `snapshot`."""
         return _Values(self)
+
+    @overload
+    def pop(self, key: K, /) -> bytes: ...
+
+    @overload
+    def pop(self, key: K, /, default: bytes) -> bytes: ...
+
+    @overload
+    def pop(self, key: K, /, default: T) -> bytes | T: ...
+
+    def pop(self, key: K, default: object = _NO_DEFAULT) -> object:
+        """Delete a key, and return its value.  Of concurrent calls, the others find the key missing.
+
+        For a missing key, return `default` or raise KeyError.  The value is read before the deletion.
+        """
+        try:
+            value = self[key]
+            del self[key]
+        except KeyError:
+            if default is _NO_DEFAULT:
+                raise
+            return default
+        return value
 
     def popitem(self) -> tuple[K, bytes]:
         """Delete a key, and return it with its value.  Raises KeyError if the dictionary is empty."""
@@ -71,6 +102,16 @@ class _Values(ValuesView[bytes]):
 
     def __contains__(self, value: object) -> bool:
         return any(one == value for one in self)
+
+
+def encoded(value: Buffer | str) -> memoryview:
+    """Return a value as the dictionary has it.  Raises TypeError."""
+    if isinstance(value, str):
+        value = value.encode("utf-8", "surrogateescape")
+    try:
+        return as_bytes(value, "the dictionary")
+    except TypeError:
+        raise TypeError(f"a dictionary's values must be bytes or str, not {type(value).__name__}") from None
 
 
 def listed_keys(keys: Iterable[K] | None) -> list[K] | None:

@@ -7,9 +7,9 @@ from dataclasses import replace
 from itertools import chain, repeat
 from typing import Any, Final, SupportsIndex, TypeVar, overload
 
+from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.ckpt import DATA_MAX, SECTION_ID_MAX, STORE_SECTIONS_MAX
 from libais._common import send_check
-from libais._common.buffers import as_bytes
 from libais._common.call_thread import Part, Send, awaitable
 from libais._common.changes import change
 from libais._common.closing import Closing
@@ -17,7 +17,7 @@ from libais._common.finalizers import postponable_ending, postponable_write
 from libais._common.sa_types import Name, decode, encode
 from libais.ckpt._bulk import batches, packed_size
 from libais.ckpt._checkpoint import Checkpoint
-from libais.ckpt._dictionary import Dictionary, listed_keys
+from libais.ckpt._dictionary import Dictionary, Value, encoded, listed_keys
 from libais.ckpt._following import await_report
 from libais.ckpt._types import Attributes, Changes
 from libais.errors import AccessError, ExistError, InvalidParamError, NoSpaceError
@@ -66,9 +66,9 @@ class Mapping(Closing, Dictionary[Name]):
     - A lost checkpoint raises CheckpointLostError, and never counts as a missing key.
 
     Keys are str or bytes and must not be empty; "x" and b"x" are the same key, and iteration yields str.
-    Values are bytes.  The mapping is thread-safe.  A missing key raises KeyError; other errors are those of
-    `Checkpoint`.  With asyncio, use `aget`, `aset`, `asetdefault`, `aupdate`, `adelete`, `akeys`, `aitems`,
-    `achanges` and `aclose`.
+    Values are bytes, and a str is encoded as UTF-8.  The mapping is thread-safe.  A missing key raises
+    KeyError; other errors are those of `Checkpoint`.  With asyncio, use `aget`, `aset`, `asetdefault`,
+    `aupdate`, `adelete`, `akeys`, `aitems`, `achanges` and `aclose`.
     """
 
     def __init__(self, checkpoint: Checkpoint) -> None:
@@ -87,17 +87,17 @@ class Mapping(Closing, Dictionary[Name]):
 
     @postponable_write
     @change
-    def __setitem__(self, key: Name, value: bytes) -> None:
-        name = _checked(key)
+    def __setitem__(self, key: Name, value: Value) -> None:
+        name, data = _checked(key), encoded(value)
         # The daemon chooses between a creation and an overwrite, so that a new key costs only one operation.
-        if not self.checkpoint._store([(name, as_bytes(value, "saCkptSectionOverwrite"))])[0]:
-            self._assign_singly(name, value)
+        if not self.checkpoint._store([(name, data)])[0]:
+            self._assign_singly(name, data)
 
-    def _assign_singly(self, name: bytes, value: bytes) -> None:
+    def _assign_singly(self, name: bytes, value: Buffer) -> None:
         """Assign a key that `_store` has not stored, or raise the reason."""
         send_check.before_retry()
         # An overwrite of a missing key would send a long value to all nodes before it fails.
-        is_long = len(as_bytes(value, "saCkptSectionOverwrite")) > DATA_MAX
+        is_long = len(value) > DATA_MAX
         if is_long and self._is_missing(name) and self._create(name, value):
             return
         for _ in self._attempts():
@@ -126,7 +126,7 @@ class Mapping(Closing, Dictionary[Name]):
             raise InvalidParamError("saCkptSectionCreate", advice=advice)
         yield from repeat(None)
 
-    def _create(self, name: bytes, value: bytes) -> bool:
+    def _create(self, name: bytes, value: Buffer) -> bool:
         """Add a key.  Return False if another program has just added it."""
         if len(name) > SECTION_ID_MAX:
             raise self._explained(InvalidParamError("saCkptSectionCreate"), name, value, is_new=True)
@@ -139,11 +139,11 @@ class Mapping(Closing, Dictionary[Name]):
         return True
 
     def _explained(
-        self, error: InvalidParamError | NoSpaceError, name: bytes, value: bytes, *, is_new: bool
+        self, error: InvalidParamError | NoSpaceError, name: bytes, value: Buffer, *, is_new: bool
     ) -> InvalidParamError | NoSpaceError:
         """Return the error of an assignment, with the limit that has caused it."""
         status = self.checkpoint.status_get()
-        limits, size = status.attributes, len(as_bytes(value, error.what))
+        limits, size = status.attributes, len(value)
         key_limit = min(limits.max_section_id_size, SECTION_ID_MAX)
         remedy = "delete keys, or copy it to a larger mapping"
         if isinstance(error, InvalidParamError) and len(name) > key_limit:
@@ -158,12 +158,12 @@ class Mapping(Closing, Dictionary[Name]):
 
     @postponable_write
     @change
-    def update(self, other: Any = (), /, **more: bytes) -> None:
+    def update(self, other: Any = (), /, **more: Value) -> None:
         """Assign many keys, as `dict.update` does, with many changes in flight.
 
         It is not atomic: after an error, any of the keys may have been assigned.
         """
-        entries = ((_checked(key), bytes(as_bytes(value, "update"))) for key, value in pairs_of(other, more))
+        entries = ((_checked(key), bytes(encoded(value))) for key, value in pairs_of(other, more))
         for batch in batches(entries, STORE_SECTIONS_MAX):
             stored = self.checkpoint._store(batch.items())
             for (name, value), is_stored in zip(batch.items(), stored, strict=True):
@@ -171,7 +171,7 @@ class Mapping(Closing, Dictionary[Name]):
                     self._assign_singly(name, value)
 
     @change
-    def setdefault(self, key: Name, default: bytes = b"") -> bytes:
+    def setdefault(self, key: Name, default: Value = b"") -> bytes:
         """Return the value of `key`, after setting it to `default` if the key is missing."""
         name = _checked(key)
         for _ in self._attempts():
@@ -179,9 +179,9 @@ class Mapping(Closing, Dictionary[Name]):
                 return self[name]
             except KeyError:
                 pass
-            if self._create(name, default):
+            if self._create(name, encoded(default)):
                 break
-        return bytes(as_bytes(default, "setdefault"))
+        return bytes(encoded(default))
 
     @postponable_write
     @change
@@ -264,7 +264,7 @@ class Mapping(Closing, Dictionary[Name]):
         self.checkpoint._follower.forget()
 
     @change
-    async def aset(self, key: Name, value: bytes) -> None:
+    async def aset(self, key: Name, value: Value) -> None:
         """Assign a key.  Concurrent calls share a request, but each has its own result."""
         if (part := assignment_of(self.checkpoint._store, key, value)) is None:
             await awaitable(type(self).__setitem__)(self, key, value)
@@ -284,17 +284,19 @@ class Mapping(Closing, Dictionary[Name]):
         return f"<libais.ckpt.Mapping {self.checkpoint.name!r}>"
 
 
-def assignment_of(store: Send, key: Name, value: bytes) -> Part | None:
+def assignment_of(store: Send, key: Name, value: Value) -> Part | None:
     """Return an assignment that can share a request, or None if its value needs several requests."""
-    data = as_bytes(value, "saCkptSectionOverwrite")
+    data = encoded(value)
     if len(data) > DATA_MAX:
         return None
     name = _checked(key)
     return Part(store, (name, bytes(data)), name, packed_size(name, data))
 
 
-def pairs_of(other: Any, more: dict[str, bytes]) -> Iterable[tuple[Name, bytes]]:
+def pairs_of(other: Any, more: dict[str, Value]) -> Iterable[tuple[Name, Value]]:
     """Return the keys and values in the arguments of `update`."""
+    if isinstance(other, Dictionary):  # another program can delete a key between its listing and its read
+        other = other.snapshot()
     first = ((key, other[key]) for key in other.keys()) if hasattr(other, "keys") else other  # noqa: SIM118
     return chain(first, more.items())
 

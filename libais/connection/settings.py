@@ -5,28 +5,32 @@ from __future__ import annotations
 import contextlib
 import functools
 import math
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
 from operator import methodcaller
-from typing import Any, TypeVar, overload
+from typing import Any, Final, TypeVar, overload
 
 from aisexec_ipc import deadline
-from aisexec_ipc.layouts.ckpt import STORE_SECTIONS_MAX
+from aisexec_ipc.layouts.ckpt import STORE_SECTIONS_MAX, CkptEvent
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from libais import ckpt
 from libais._common import send_check
+from libais._common.background import is_thread_harmful, start_thread
 from libais._common.call_thread import CallThread
 from libais._common.changes import with_callers_locks
 from libais._common.finalizers import postponable_write
 from libais._common.sa_types import encode
 from libais._common.timeouts import CLUSTER_WAITS, Countdown
-from libais.ckpt._dictionary import Dictionary, listed_keys
+from libais.ckpt._dictionary import Dictionary, Value, listed_keys
 from libais.ckpt._following import await_report
 from libais.ckpt._mapping import assignment_of, pairs_of
 from libais.connection.base import Named
 from libais.connection.session import Link, Loss, Session
-from libais.errors import NotExistError
+from libais.errors import CsException, NotExistError
 
 T = TypeVar("T")
+
+DISCARDED: Final = "both sides of a partition have changed it, and this side's changes were discarded"
 
 
 class _SettingsHandle(ckpt.Handle):
@@ -38,6 +42,22 @@ class _SettingsHandle(ckpt.Handle):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self._turn = self._waiter.lock()
+        self._on_discarded: Callable[[], object] = lambda: None
+
+    def watch(self, on_discarded: Callable[[], object]) -> None:
+        """Report each merge that discards this node's changes, even while the program makes no call."""
+        self._on_discarded = on_discarded
+        if not is_thread_harmful():
+            start_thread("libais.settings", self._read_events)
+
+    def _read_events(self) -> None:
+        with contextlib.suppress(CsException):  # the next call reconnects
+            for _ in self.events():
+                self._on_discarded()
+
+    def _decode(self, message: bytes) -> Any:
+        is_discard = RESPONSE_HEADER.unpack(message).id == CkptEvent.DISCARDED
+        return CkptEvent.DISCARDED if is_discard else super()._decode(message)
 
     def _request_once(self, what: str, *arguments: Any, **options: Any) -> bytes:
         with deadline.holding(self._turn):
@@ -55,6 +75,7 @@ class _Opener:
         self._name = name
         self._durable = durable
         self._max_keys = max_keys
+        self.has_written = False
         self.forget()
 
     def forget(self) -> None:
@@ -70,6 +91,8 @@ class _Opener:
             # The daemon answers for a number that is not open as it does for a lost checkpoint.
             mapping = ckpt.Mapping(self._reopen(handle) or handle._wrap(handle._number(), encode(self._name)))
         mapping.checkpoint._on_lost = self._report_once
+        if not self._durable and isinstance(handle, _SettingsHandle):
+            handle.watch(self._report_discard)
         return mapping
 
     def _reopen(self, handle: ckpt.Handle) -> ckpt.Checkpoint | None:
@@ -87,6 +110,10 @@ class _Opener:
         self._creation = creation
         return checkpoint
 
+    def _report_discard(self) -> None:
+        if self.has_written:
+            self._session.report(Loss("settings", self._name, DISCARDED))
+
     def _report_once(self) -> None:
         with contextlib.suppress(IndexError):  # several threads can notice the loss
             self._session.report(self._unreported.pop())
@@ -100,13 +127,14 @@ def _store(
 
 
 class Settings(Named[ckpt.Handle, ckpt.Mapping], Dictionary[str]):
-    """A mapping from str to bytes.  For its guarantees, see `libais.ckpt.Mapping`.
+    """A mapping from str to bytes, which also takes text.  For its guarantees, see `libais.ckpt.Mapping`.
 
     Each access has the connection's timeout, which `libais.timeout` can shorten.  With asyncio, use `aget`,
     `aset`, `asetdefault`, `aupdate`, `adelete`, `akeys`, `aitems` and `achanges`.
 
     If the dictionary is lost, its calls raise CheckpointLostError, and the first also reports to `on_lost`.
     The object creates no empty dictionary when it reconnects, because every key would then seem deleted.
+    If a merge discards this node's changes, an object that has written reports that, and keeps working.
     """
 
     def __init__(
@@ -121,12 +149,20 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], Dictionary[str]):
         """Waits for changes on behalf of a task, beside the other calls."""
         super().__init__("settings", name, link, timeout)
 
+    def _change(self, what: str, action: Callable[[ckpt.Mapping], T], *rest: Any, **options: Any) -> T:
+        self._opener.has_written = True
+        return super()._change(what, action, *rest, **options)
+
+    async def _achange(self, what: str, action: Callable[[ckpt.Mapping], T], *rest: Any, **options: Any) -> T:
+        self._opener.has_written = True
+        return await super()._achange(what, action, *rest, **options)
+
     def __getitem__(self, key: str) -> bytes:
         what = f"reading {key!r} from {self._what}"
         return self._link.call(what, lambda mapping: mapping[key], is_read=True)
 
     @postponable_write
-    def __setitem__(self, key: str, value: bytes) -> None:
+    def __setitem__(self, key: str, value: Value) -> None:
         link = self._link
 
         # Only one attempt is shared.  Each thread waits for the daemon and retries within its own timeout.
@@ -160,13 +196,13 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], Dictionary[str]):
     def __len__(self) -> int:
         return self._link.call(f"reading {self._what}", len, is_read=True)
 
-    def setdefault(self, key: str, default: bytes = b"") -> bytes:
+    def setdefault(self, key: str, default: Value = b"") -> bytes:
         """Return the value of `key`, after setting it to `default` if it is missing.  This is atomic."""
         what = f"writing {key!r} to {self._what}"
         return self._change(what, lambda mapping: mapping.setdefault(key, default))
 
     @postponable_write
-    def update(self, other: Any = (), /, **more: bytes) -> None:
+    def update(self, other: Any = (), /, **more: Value) -> None:
         """Assign many keys, with many changes in flight.  After an error, any of them may be assigned."""
         pairs = iter(pairs_of(other, more))
         # Each batch has the connection's timeout, so the number of keys is not limited by it.
@@ -221,20 +257,20 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], Dictionary[str]):
         return await self._link.acall(f"reading {self._what}", lambda one: one.snapshot(wanted), is_read=True)
 
     @with_callers_locks
-    async def aset(self, key: str, value: bytes) -> None:
+    async def aset(self, key: str, value: Value) -> None:
         """Assign a key.  Concurrent calls share a request, but each has its own result."""
         what = f"writing {key!r} to {self._what}"
         part = assignment_of(self._store, key, value)
         await self._achange(what, lambda mapping: mapping.__setitem__(key, value), part=part)
 
     @with_callers_locks
-    async def asetdefault(self, key: str, default: bytes = b"") -> bytes:
+    async def asetdefault(self, key: str, default: Value = b"") -> bytes:
         """See `setdefault`."""
         what = f"writing {key!r} to {self._what}"
         return await self._achange(what, lambda mapping: mapping.setdefault(key, default))
 
     @with_callers_locks
-    async def aupdate(self, other: Any = (), /, **more: bytes) -> None:
+    async def aupdate(self, other: Any = (), /, **more: Value) -> None:
         """See `update`."""
         pairs = iter(pairs_of(other, more))
         while batch := list(islice(pairs, STORE_SECTIONS_MAX)):

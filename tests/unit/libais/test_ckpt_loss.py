@@ -31,7 +31,15 @@ COLLOCATED = ckpt.Attributes(
     max_sections=4, creation_flags=ckpt.CreationFlag.WR_ACTIVE_REPLICA | ckpt.CreationFlag.COLLOCATED
 )
 ALWAYS_OK = (CkptRequest.CHECKPOINT_OPEN, CkptRequest.CHECKPOINT_CLOSE, CkptRequest.ITERATION_FINALIZE)
-FIXED_ANSWERS = dict.fromkeys(ALWAYS_OK, CsError.OK) | {CkptRequest.IDENTIFY: CsError.INVALID_PARAM}
+
+
+def created(number):
+    size = layout.CKPT_IDENTIFY_RESPONSE.size
+    response = layout.CkptIdentifyResponse(CkptRequest.IDENTIFY, size, CsError.OK, number)
+    return layout.CKPT_IDENTIFY_RESPONSE.pack(response)
+
+
+FIXED_ANSWERS = dict.fromkeys(ALWAYS_OK, CsError.OK) | {CkptRequest.IDENTIFY: created(1)}
 
 
 class Daemon:
@@ -148,12 +156,6 @@ def test_settings_raise_the_loss_every_time_and_report_it_once(daemon, settings,
         assert not isinstance(raised.value, KeyError | ValueError)
     assert [(loss.kind, loss.name) for loss in losses] == [("settings", "state")]
     assert daemon.requests.count(CkptRequest.CHECKPOINT_OPEN) == 1
-
-
-def created(number):
-    size = layout.CKPT_IDENTIFY_RESPONSE.size
-    response = layout.CkptIdentifyResponse(CkptRequest.IDENTIFY, size, CsError.OK, number)
-    return layout.CKPT_IDENTIFY_RESPONSE.pack(response)
 
 
 def test_settings_reopen_the_same_dictionary_but_no_later_namesake(daemon, handle, losses, monkeypatch):

@@ -15,6 +15,7 @@ and the protocol is in the package's docstring.
     expiry                        expiration and retention timers
     heads, sync, merge, adoption  merging after a ring change
     redirection                   handles and pending operations across a merge
+    discards                      tells clients of changes that a merge has discarded
     missing                       checkpoints that only absent nodes may have
     seen                          deletions that are older than the tombstones
     partition                     changes that wait for quorum
@@ -40,7 +41,7 @@ from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.lease import configured_lease
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
-from aisexec.services.data.ckpt import codec
+from aisexec.services.data.ckpt import codec, discards
 from aisexec.services.data.ckpt._overwrites import OverwriteMessages, OverwriteRequests
 from aisexec.services.data.ckpt._reads import ReadRequests
 from aisexec.services.data.ckpt.adoption import adopt
@@ -559,6 +560,8 @@ class Ckpt(Service):
 
     def on_configuration(self, change: Configuration) -> None:
         """Handle a ring change. Until the next sync ends, members may deliver different operations."""
+        if not self._outbox.delays_answers:
+            discards.note_acknowledged(self.context, self._requests.users)
         self._quorum.end()
         self._missing.stop()
         self._outbox.transitional = True
@@ -642,6 +645,7 @@ class Ckpt(Service):
             lambda absence: self._redirection.settles(absence, result),
         )
         self._redirection.on_merged(result)
+        discards.report_discarded(self.context, self._requests.users, result)
         yield False
         self._expiry.aisexec_members = aisexec_members
         for checkpoint in table:

@@ -76,6 +76,7 @@ class Reading:
         if handle is None:
             self._scheduler.refuse(user, message, CsError.BAD_HANDLE)
             return
+        handle.is_identified = True
         layout = CKPT_IDENTIFY_RESPONSE
         response = CkptIdentifyResponse(CkptRequest.IDENTIFY, layout.size, CsError.OK, handle.id.serial)
         self._context.respond(user.id, layout.pack(response))

@@ -28,6 +28,8 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
 DONE = {number: pack_response(number, CsError.OK) for number in CkptRequest}
 """The successful response to each request that returns nothing else."""
 
+DISCARDED_EVENT = RESPONSE_HEADER.pack(ResponseHeader(CkptEvent.DISCARDED, RESPONSE_HEADER.size, CsError.OK))
+
 
 def write_response(error: CsError, index: int) -> bytes:
     """Encode the response to WRITE. `index` is that of the vector that has failed."""

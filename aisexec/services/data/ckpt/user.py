@@ -16,7 +16,7 @@ from aisexec_ipc.structure import NamedTuple
 class Handle:
     """A client's handle of an open checkpoint."""
 
-    __slots__ = ("_was_durable", "checkpoint", "flags", "follower", "id")
+    __slots__ = ("_was_durable", "acknowledged", "checkpoint", "flags", "follower", "id", "is_identified")
 
     def __init__(self, checkpoint: Checkpoint, flags: int) -> None:
         self.checkpoint: Checkpoint | None = checkpoint
@@ -26,6 +26,10 @@ class Handle:
         self._was_durable = False
         self.flags = flags
         self.follower: Follower | None = None
+        self.is_identified = False
+        """True once the client has sent IDENTIFY, and so wants to learn of discarded changes."""
+        self.acknowledged = 0
+        """The serial number of this node's last change that was acknowledged before a ring change."""
 
     @property
     def durable(self) -> bool:

@@ -3,6 +3,7 @@
 from aisexec_tools.sim.services.ckpt import (
     agreement,
     atomicity,
+    discards,
     durability,
     failover,
     following,
@@ -36,6 +37,7 @@ CKPT = SimulatedService(
         handles.check,
         following.check,
         once.check,
+        discards.check,
         quorum.check,
         retention.check,
         atomicity.check,

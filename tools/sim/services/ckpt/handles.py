@@ -23,7 +23,9 @@ PROPERTY = "checkpoint handles"
 PROMISED_WAIT = 30.0
 """The seconds for which the manual lets a partition with quorum wait for a checkpoint."""
 
-WITHOUT_CONTENT = frozenset(f"ckpt.{verb}" for verb in ("close", "follow", "read pinned", "unlink", "unpin"))
+WITHOUT_CONTENT = frozenset(
+    f"ckpt.{verb}" for verb in ("close", "follow", "identify", "read pinned", "unlink", "unpin")
+)
 """The calls that need no copy of a handle's checkpoint."""
 
 Ident = tuple[int, int]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
-from aisexec.services.data.ckpt import codec, expiry, merge, partition, persistence
+from aisexec.services.data.ckpt import codec, discards, expiry, merge, partition, persistence
 from aisexec.services.data.ckpt import engine as ckpt
 from aisexec.services.data.ckpt.follower import Follower
 from aisexec.services.data.ckpt.missing import Missing
@@ -47,6 +47,23 @@ def _ckpt_twice() -> Patches:
         return exact(*operation)
 
     return [(ckpt, "OPERATIONS", {**OPERATIONS, CkptRequest.SECTION_CREATE: again})]
+
+
+@mutation("ckpt-refused-but-done", "sections are created, and then refused", "checkpoint changes once")
+def _ckpt_refused_but_done() -> Patches:
+    exact = OPERATIONS[CkptRequest.SECTION_CREATE]
+
+    def refuse(*operation: Any) -> Any:
+        exact(*operation)
+        return CsError.NO_SPACE, b""
+
+    return [(ckpt, "OPERATIONS", {**OPERATIONS, CkptRequest.SECTION_CREATE: refuse})]
+
+
+@mutation("ckpt-discard-unreported", "no client learns that a merge has discarded its changes",
+          "checkpoint discards")  # fmt: skip
+def _ckpt_discard_unreported() -> Patches:
+    return [(discards, "report_discarded", lambda *_: None)]
 
 
 @mutation("ckpt-kept-section", "nodes with odd ids do not delete sections", "checkpoint agreement")

@@ -50,7 +50,7 @@ class CkptProgram(Caller):
     * overwrite: section id, message
     * store: section ids, messages. Each section is also recorded as an overwrite, for the checkers.
     * clear: section ids. Each section is also recorded as a delete.
-    * first: nothing
+    * first, identify: nothing
     * piece: nothing. The commit of an upload is recorded as an overwrite.
     * read, copy, delete, pin: section id
     * read pinned: section id, the data read before
@@ -73,6 +73,7 @@ class CkptProgram(Caller):
         "store": "NODE PID SECTIONS COUNT SIZE: store SECTIONS, such as `a,b`, in one batch, COUNT times",
         "clear": "NODE PID SECTIONS: delete SECTIONS, such as `a,b`, in one batch",
         "first": "NODE PID: ask for the id of the oldest section",
+        "identify": "NODE PID: ask to be told if a merge discards this node's changes, as a dictionary does",
         "read": "NODE PID SECTION",
         "upload": "NODE PID COUNT SIZE: replace the section `long` with SIZE bytes in pieces, COUNT times",
         "download": "NODE PID COUNT: pin the section `long` and read it in pieces, COUNT times",
@@ -264,6 +265,15 @@ class CkptProgram(Caller):
     def want_first(self) -> None:
         """Ask for the id of the oldest section, as `Mapping.popitem` does."""
         self._with("first", self._plain(CkptRequest.FIRST_SECTION))
+
+    def want_identify(self) -> None:
+        """Send IDENTIFY, as `cluster.settings` does."""
+        self._with("identify", self._plain(CkptRequest.IDENTIFY))
+
+    def event(self, event: bytes) -> None:
+        """Record DISCARDED, which is the only event that this client can get."""
+        assert RESPONSE_HEADER.unpack(event).id == ckpt.CkptEvent.DISCARDED
+        self.record_event("discarded")
 
     def want_read(self, section: str) -> None:
         """Read a whole section."""

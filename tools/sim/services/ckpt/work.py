@@ -102,6 +102,7 @@ def _draw_dictionary(draw: random.Random, nodes: Sequence[int], times: Times, fi
         worker = Worker(draw, str(draw.choice(nodes)), str(pid), times, begin, True)
         steps.append(worker.step("use", "ckpt", at=begin))
         steps.append(worker.step("ckpt.open", "dictionary", "end", at=begin))
+        steps.append(worker.step("ckpt.identify", at=begin))
         for _ in range(draw.randint(2, 5)):
             at = worker.at()
             sections = ",".join(draw.sample(SECTIONS, draw.choice((1, 1, 2, 3))))
