@@ -11,7 +11,7 @@ import pytest
 import libais
 from aisexec_ipc import kv
 from libais import ckpt
-from libais.errors import VersionError
+from libais.errors import NoSpaceError, VersionError
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, python_of
@@ -107,6 +107,33 @@ def test_leases_that_leaked_into_a_journal_end(new_cluster):
     cluster[1].install(None)
     cluster.start()
     wait_until(lambda: lease_counts(cluster) == [0], TIMEOUT, "the leaked leases have ended")
+
+
+def test_store_that_is_full_of_tokens_refreshes_them_and_keeps_their_time(new_cluster):
+    cluster = new_cluster("aa", Settings(quorum=QUORUM | {"two_node": 1}))
+    cluster.start()
+    keys = [f"token/{number}" for number in range(kv.LEASES_MAX + kv.RESERVED_LEASES)]
+
+    async def write(store):
+        for first in range(0, len(keys), 1000):
+            await asyncio.gather(*(store.aput(key, "", ttl=LONG) for key in keys[first : first + 1000]))
+
+    with inside(cluster[2]), libais.connect(timeout=TIMEOUT) as connection:
+        store = connection.kv
+        asyncio.run(write(store))
+        with pytest.raises(NoSpaceError):
+            store.put("one more", "", ttl=LONG)
+        store.put(keys[-1], "refreshed", ttl=LONG)
+        store.delete(keys[-1])
+        store.put("one more", "", ttl=LONG)
+        asked = kv.TimeToLive(store.get(keys[0]).lease)
+        wait_until(lambda: call(cluster[2], asked).ttl < LONG - 5, TIMEOUT, "some time has passed")
+        cluster[1].stop()
+        cluster.start()
+        wait_until(lambda: call(cluster[1], asked).ttl < LONG - 5, 3, "the node has the remaining time")
+        store.delete("token/", prefix=True)
+        store.put("after the deletion", "", ttl=LONG)
+    wait_until(lambda: lease_counts(cluster) == [2, 2], TIMEOUT, "the leases have ended")
 
 
 def test_calls_that_a_refused_daemon_lacks_say_so(new_cluster):

@@ -354,6 +354,6 @@ def test_missing_keys_behave_as_in_a_dict(executive: ScriptedExecutive, checkpoi
         mapping[""] = b"value"
 
 
-def test_str_value_raises_a_clear_type_error(checkpoint: ckpt.Checkpoint) -> None:
-    with pytest.raises(TypeError, match="values must be bytes, not str"):
-        ckpt.Mapping(checkpoint)["key"] = "text"  # type: ignore[assignment]
+def test_number_as_value_raises_a_clear_type_error(checkpoint: ckpt.Checkpoint) -> None:
+    with pytest.raises(TypeError, match="values must be bytes or str, not int"):
+        ckpt.Mapping(checkpoint)["key"] = 7  # type: ignore[assignment]

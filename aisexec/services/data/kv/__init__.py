@@ -51,8 +51,8 @@ the view before, so that the store does not serve from one disk after a power cu
 
 During a copy in the background (catch_up.py), the receiver keeps the delivered calls. Once they reach 16 MiB,
 all nodes send only one byte of calls for four bytes of the copy. While any member lacks the store, positions
-follow from the messages alone: each WRITE, EXPIRE and RELEASE takes one, and the first message after the store
-has resumed takes one more.
+follow from the messages alone: each WRITE, EXPIRE and RELEASE takes one, and the first message after the
+store has resumed takes one more.
 
 From LEVEL_2_1_0, HAVE says whether its sender knows the remaining times of the keys with a ttl. That counts
 only for a member of the view that has the chosen stamp. If any other node takes part, the lowest of those

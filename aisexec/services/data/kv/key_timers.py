@@ -167,6 +167,7 @@ class KeyTimers:
         if not self.clock.is_running:
             return
         self._tick_later()
+        self.clock.advance()
         upper_bound = self.clock.upper_bound()
         for _ in range(DUE_AT_ONCE):
             if not self._heap or self._heap[0][0] > upper_bound:

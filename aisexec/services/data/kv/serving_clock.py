@@ -73,8 +73,10 @@ class ServingClock:
 
     def upper_bound(self) -> float:
         """Return the most that `counted` can have reached once it includes the present moment."""
-        self.advance()
         if self._counted_until is None:
             return self.counted
         # The last complete rotation and the current one are not counted yet.
-        return self.counted + min(self._context.now - self._counted_until, 2 * self._step_max)
+        now, lag_max = self._context.now, 2 * self._step_max
+        if now - self._counted_until > lag_max:
+            self.advance()
+        return self.counted + min(now - self._counted_until, lag_max)
