@@ -141,7 +141,7 @@ def test_bad_arguments_are_python_errors(node, tmp_path):
                 call()
             assert "CS_ERR" not in str(caught.value)
         with pytest.raises(TypeError, match="must be bytes"):
-            cluster.settings("x")["key"] = "text"
+            cluster.settings("x")["key"] = 7
     with using_directory(str(tmp_path)), pytest.raises(ConnectionError):
         libais.connect(timeout=0.2)
 

@@ -101,3 +101,22 @@ def test_node_that_has_missed_a_renewal_does_not_end_the_key_early(servers):
     assert servers.clients[1].ask(kv.Range(b"k")).total == 1
     servers.pass_time(5)
     assert ask(kv.Range(b"k")).total == 0
+
+
+@pytest.mark.parametrize("interval", [None, 1.2, 2.0])
+def test_key_expires_on_time_in_a_ring_that_holds_its_token(monkeypatch, interval):
+    monkeypatch.setitem(PROGRAMS, kv.SERVICE_NAME, StoreClient)
+    servers = Servers(*SETUPS["three"], token=3000)
+    watcher = servers.clients[3]
+    watcher.ask(kv.Watch(b"k"))
+    began = servers.now
+    put_with_ttl(servers.clients[2].ask, TTL)
+
+    def is_deleted():
+        results = (answer.result for answer in watcher.answers if isinstance(answer.result, kv.Changes))
+        return any(event.is_deletion for result in results for event in result.events)
+
+    while not servers.wait(is_deleted, interval or 2 * TTL):
+        assert servers.now < began + 2 * TTL
+        servers.write(1, b"other", b"")
+    assert TTL <= servers.now - began <= TTL + 0.5

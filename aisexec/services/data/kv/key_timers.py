@@ -25,6 +25,8 @@ from aisexec_ipc.structure import NamedTuple
 TIMES_PER_MESSAGE: Final = 2000
 DUE_AT_ONCE: Final = 2000
 """The keys that one tick reports as due. The next tick continues."""
+NO_LEASE: Final = 0
+"""The clock lags while an idle ring holds its token. An EXPIRE for this id only makes the token rotate."""
 
 
 class Times(NamedTuple):
@@ -175,7 +177,7 @@ class KeyTimers:
             end, lease = self._heap[0]
             is_current = self.ends.get(lease) == end
             if is_current and end > self.clock.counted:
-                self._context.want_token()  # the clock lags while an idle ring holds its token
+                self._on_due(NO_LEASE)
                 return
             heapq.heappop(self._heap)
             if is_current:

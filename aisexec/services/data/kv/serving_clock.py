@@ -29,8 +29,13 @@ class ServingClock:
         """The seconds for which the store is known to have taken writes."""
         self._counted_until: float | None = None
         """The time up to which `counted` is complete, or None while the clock is stopped."""
-        self._step_max = 0.0
-        """The most by which a working ring advances the clock at one tick."""
+        self._token_pause = 0.0
+        """The most seconds between two visits of a working ring's token."""
+
+    @property
+    def _step_max(self) -> float:
+        """A node that takes back its held token for a message skips a rotation, so a step can span two."""
+        return 2 * self._token_pause + TICK
 
     @property
     def is_running(self) -> bool:
@@ -40,7 +45,7 @@ class ServingClock:
         """Count from now, unless the clock is running."""
         if self._counted_until is None:
             hold = self._context.map.number("runtime.config.totem.hold", HOLD_DEFAULT) / 1000
-            self._step_max = hold + ROTATION_MAX + TICK
+            self._token_pause = hold + ROTATION_MAX
             self._counted_until = self._context.now
 
     def on_ring_lost(self) -> None:
@@ -49,8 +54,8 @@ class ServingClock:
         if self._counted_until is not None:
             now, last_token = self._context.now, self._context.ring_ended_at
             # Unless its token is overdue, the ring has worked until a node has come or left.
-            end = now if now - last_token <= self._step_max else last_token
-            if 0 < (step := end - self._counted_until) <= 2 * self._step_max:
+            end = now if now - last_token <= self._token_pause else last_token
+            if 0 < (step := end - self._counted_until) <= self._step_max:
                 self.counted += step
         self.stop()
 
@@ -75,8 +80,7 @@ class ServingClock:
         """Return the most that `counted` can have reached once it includes the present moment."""
         if self._counted_until is None:
             return self.counted
-        # The last complete rotation and the current one are not counted yet.
-        now, lag_max = self._context.now, 2 * self._step_max
-        if now - self._counted_until > lag_max:
+        now = self._context.now
+        if now - self._counted_until > self._step_max:  # no key may have needed the ticks
             self.advance()
-        return self.counted + min(now - self._counted_until, lag_max)
+        return self.counted + now - self._counted_until
