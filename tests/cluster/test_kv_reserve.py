@@ -28,7 +28,7 @@ def call(node, request):
 
 def state_command(node, checkout, *words):
     assert str(node.state_dir) in node.configuration.read_text()
-    command = [str(word) for word in (python_of(checkout), "-m", "aisexec_tools.compat.state", *words)]
+    command = [str(word) for word in (python_of(checkout), "-m", "aisexec_tools.aisctl", "state", *words)]
     environment = {**os.environ, "COROSYNC_MAIN_CONFIG_FILE": str(node.configuration)}
     subprocess.run(node.host.enter(command), cwd=checkout, env=environment, check=True)
 
@@ -48,7 +48,7 @@ def test_previous_release_copies_and_restores_the_whole_store(new_cluster, tmp_p
                 call(cluster[1], kv.Put(b"0", VALUE))  # node 1 continues alone
             shutil.rmtree(node.state_dir / JOURNAL_FOLDER)
             if is_restore:
-                state_command(node, old, "restore", backup)
+                state_command(node, old, "restore", "--yes", backup)
         cluster[2].install(old)
         cluster.start()
         for node in cluster.nodes.values():
