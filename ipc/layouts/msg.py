@@ -93,8 +93,8 @@ class MsgNotice(IntEnum):
 DEFAULT_RETENTION: Final = 3600 * 10**9 + 1
 """The retention time, in nanoseconds, of a queue whose creator has chosen none: an hour if it is empty.
 
-The odd nanosecond tells it from a chosen hour. A flag could not do that, because members and journals of
-1.13.0 compare the flags with those of each later open.
+The odd nanosecond tells it from a chosen hour. A flag could not do that, because each later open is
+compared with the flags, also with those in old journals.
 """
 
 

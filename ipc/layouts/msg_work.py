@@ -38,11 +38,11 @@ DELAY_MAX: Final = 365 * 24 * 3600 * 1000
 DOUBLINGS_MAX: Final = 64
 """This many doublings take a millisecond far beyond DELAY_MAX, and cannot overflow a float."""
 
-CAN_COUNT: Final = 2
-"""The lowest feature level of a daemon that knows COUNT."""
+OLDEST_FEATURE_LEVEL: Final = 3
+"""The feature level of release 2.0.0.  The library refuses a lower one, which the handshake cannot tell."""
 
-CAN_UNCOUNT: Final = 3
-"""The lowest feature level of a daemon that knows UNCOUNT."""
+FEATURE_LEVEL: Final = 3
+"""The feature level of this daemon."""
 
 UNCOUNTED_MAX: Final = 1024
 """The maximum number of jobs that a worker holds in addition to its `prefetch`."""
@@ -63,7 +63,6 @@ class WorkRequest(IntEnum):
     """
     SETTLE = 44
     """Ends the deliveries whose tags follow, with the WorkOutcome `number`."""
-    # A daemon that has sent no FEATURES notice does not know the following requests.
     PUT_DELAYED = 45
     """Like PUT.  The batch follows a delay in MILLISECONDS."""
     POSTPONE = 46
@@ -81,13 +80,12 @@ class WorkRequest(IntEnum):
     UNCOUNT = 50
     """Stops counting the deliveries whose tags follow towards `prefetch`, up to UNCOUNTED_MAX of them.
 
-    The worker still holds them.  It has no RESULT, and needs the feature level CAN_UNCOUNT.
+    The worker still holds them.  It has no RESULT.
     """
     HOLDERS = 51
     """Lists the held jobs of the queue in a MsgNameRequest, on any connection of the service.
 
     The response is a MsgListResponse, and each job's identity and HOLDER.
-    A daemon before 2.0.0 gives INVALID_PARAM.
     """
 
 
@@ -131,7 +129,7 @@ class WorkOpenRequest(NamedTuple):
     ack_timeout: nanoseconds for which the worker may hold a job.
     max_deliveries: 0 for no limit, in which case `dead_letter` is empty.
 
-    A worker that has a back-off appends it as BACKOFF.  A daemon before 2.0.0 ignores that.
+    A worker that has a back-off appends it as BACKOFF.
     """
 
     id: WideI32

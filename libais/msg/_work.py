@@ -14,6 +14,7 @@ from typing import Final
 
 from aisexec_ipc._anchor import Anchor
 from aisexec_ipc._cleanup import Finally, complete, on_failure
+from aisexec_ipc.client import TOO_OLD
 from aisexec_ipc.connection import Connection, IpcError
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
@@ -22,10 +23,9 @@ from aisexec_ipc.layouts.msg import DATA_MAX
 from aisexec_ipc.layouts.msg_work import (
     BACKOFF,
     BATCH_BYTES_MAX,
-    CAN_COUNT,
-    CAN_UNCOUNT,
     JOB_COUNTS,
     MILLISECONDS,
+    OLDEST_FEATURE_LEVEL,
     PREFETCH_MAX,
     PUT_JOBS_MAX,
     TAG,
@@ -266,9 +266,6 @@ class WorkQueue(WorkCalls):
         return await self._arun(self._count(timeout))
 
     def _count(self, timeout: float | None) -> Steps[JobCounts]:
-        if self._feature_level < CAN_COUNT:
-            advice = "the running daemon is older than aisexec 1.13.0. Upgrade it"
-            raise VersionError(f"{self._what}: counts", advice=advice)
         deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
         while True:
             error, _ = yield from self._call(WorkRequest.COUNT, 0, b"", deadline)
@@ -417,14 +414,11 @@ class WorkQueue(WorkCalls):
         due = self._unsettled.note_wait(caller, self._prefetch, now)
         if due > now:
             return min(due, collections.due, now + stall_time)
-        can_uncount = self._feature_level >= CAN_UNCOUNT
         tag = self._oldest_skipped()
-        remedy = None if tag is None else self._uncount(tag) if can_uncount else self._reject(tag)
-        if remedy is None:
+        if tag is None or not self._uncount(tag):
             return now + _STALL_RETRY
-        self._warn(
-            f"get has waited {stall_time:g} s because the worker's own jobs fill prefetch, so {remedy}"
-        )
+        cause = f"get has waited {stall_time:g} s because the worker's own jobs fill prefetch"
+        self._warn(f"{cause}, so the oldest no longer counts")
         return now + stall_time
 
     def _oldest_skipped(self) -> int | None:
@@ -438,22 +432,15 @@ class WorkQueue(WorkCalls):
         kept, jobs = set(self._kept.values()), self._unsettled
         return next((tag for tag in jobs.counted() if tag not in kept and jobs[tag].has_limit is None), None)
 
-    def _uncount(self, tag: int) -> str | None:
-        """Make room for one more job.  Return what was done, or None if that is not possible now."""
+    def _uncount(self, tag: int) -> bool:
+        """Make room for one more job.  Return False if that is not possible now."""
         if len(self._unsettled) - len(self._unsettled.counted()) >= UNCOUNTED_MAX:
             what = f"{self._what}: get: the worker holds {len(self._unsettled)} unacknowledged jobs"
             raise NoResourcesError(what, advice=_SETTLE_ADVICE)
         if not self._send(WorkRequest.UNCOUNT, 0, 0, TAG.pack(tag)):
-            return None
+            return False
         self._unsettled[tag].is_counted = False
-        return "the oldest no longer counts"
-
-    def _reject(self, tag: int) -> str | None:
-        """Like `_uncount`, for a daemon of 1.13.0."""
-        if not self._send(WorkRequest.SETTLE, 0, WorkOutcome.REJECTED, TAG.pack(tag)):
-            return None
-        del self._unsettled[tag]
-        return "the oldest returns to its queue, since this node's daemon is older than aisexec 2.0.0"
+        return True
 
     def _fail_dropped(self) -> bool:
         """Fail the deliveries that the program no longer references.  Return False if some are left."""
@@ -614,6 +601,8 @@ class WorkQueue(WorkCalls):
             if error == CsError.OK:
                 error, _ = yield from self._result(call, deadline)
             if error == CsError.OK:
+                if self._feature_level < OLDEST_FEATURE_LEVEL:
+                    raise VersionError(self._what, advice=TOO_OLD)
                 return
             if error != CsError.TRY_AGAIN or time.monotonic() >= deadline:
                 raise self._error("declare", error)

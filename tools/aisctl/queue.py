@@ -17,7 +17,7 @@ from aisexec_tools.common.health import with_durable_fault
 from libais import msg
 from libais._common.sa_types import decode
 from libais.errors import NoQuorumError, NotExistError, TimedOutError, TryAgainError
-from libais.msg._holders import Holder
+from libais.msg._holders import Holder, holders
 
 
 @contextmanager
@@ -81,7 +81,7 @@ def show(name: str) -> None:
         if not output.wants_json():
             queues.show(messages, name)
             return
-        held = queues.held_jobs(messages, name)
+        held = holders(messages, name)
         found = [
             {
                 "priority": message.priority, "sent": message.sent, "nodeid": message.id.node,

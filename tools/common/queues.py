@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 import math
-import sys
 import time
 
 from aisexec_tools.common.tables import print_table, shown
@@ -45,14 +44,6 @@ def list_groups(messages: msg.Handle) -> None:
     print_table(("group", "policy", "queues"), rows)
 
 
-def held_jobs(messages: msg.Handle, name: str) -> dict[msg.MessageId, Holder]:
-    """Return the holders of a queue's jobs, and warn if the daemon cannot list them."""
-    held = holders(messages, name)
-    if held is None:
-        print("This node's daemon is older than 2.0.0, and does not say who holds a job.", file=sys.stderr)
-    return held or {}
-
-
 def _holder_cells(holder: Holder | None) -> tuple[str, str]:
     if holder is None:
         return "-", "-"
@@ -67,7 +58,7 @@ def _local_time(seconds: int) -> str:
 
 def show(messages: msg.Handle, name: str) -> None:
     """Print one line for each message in a queue. If workers hold jobs, two more columns say which."""
-    rows, held = [], held_jobs(messages, name)
+    rows, held = [], holders(messages, name)
     for message in messages.browse(name, SHOWN_BYTES):
         sent = _local_time(math.floor(message.sent))
         sender = shown(message.sender)

@@ -169,7 +169,7 @@ def _work_session() -> list[Step]:
         _pack(call, WorkRequest.UNCOUNT, 0, 0, tail=msg_work.pack_tags([1])),
     ]
     remote: list[jobs.WorkMessage] = [
-        jobs.Hello(jobs.Version(0, 0), worker, [bytes(12)]),
+        jobs.Hello(jobs.Version(0, 0), worker, [bytes(12)], [0]),
         jobs.Declare(30, 5, b"w", b"d", 100, False),
         jobs.Put(32, 5, b"w", (2, 0), batch),
         jobs.Want(worker, 1),

@@ -34,8 +34,8 @@ their contents (delay_transfer.py has an exception). merge.py applies these rule
    messages are sorted back into the order of sending.
 3. An unlink or expiry wins, unless another partition has opened the queue or sent to it without the deleting
    partition's knowledge. An open queue always survives, but without its name if it was unlinked. The last 256
-   tombstones tell an unlink from an expiry. From LEVEL_2_0_0, so does a `LeftOpenEntry` for each queue that
-   an absent node had open and that has not expired.
+   tombstones tell an unlink from an expiry. So does a `LeftOpenEntry` for each queue that an absent node had
+   open and that has not expired.
 4. Queues of the same name become one. The oldest absorbs the others, and each priority gets the largest size.
    If the oldest thereby becomes durable, it takes the durable queue's creation flags and retention time.
 5. The first opener keeps a queue that was open in several partitions.

@@ -106,7 +106,7 @@ def pack_operation(serial: int, time: int, operation: m.Operation) -> bytes:
             function, body = Function.THRESHOLDS, MSG_THRESHOLDS.pack(thresholds)
         case m.Purge(name):
             function = Function.PURGE
-        case m.Expire(queue, number, detail):
+        case m.Expire(queue, number):
             function, nodeid, about = Function.EXPIRE, queue.nodeid, queue.serial
         case m.GroupCreate(name, detail):
             function = Function.GROUP_CREATE
@@ -142,7 +142,7 @@ def unpack_operation(function: Function, message: bytes) -> m.Operation:
         case Function.THRESHOLDS:
             return m.SetThresholds(head.about, MSG_THRESHOLDS.unpack(message, MSG_OP.size))
         case Function.EXPIRE:
-            return m.Expire(Key(head.nodeid, head.about), head.number, bool(head.detail))
+            return m.Expire(Key(head.nodeid, head.about), head.number)
         case Function.CANCEL_REPLY:
             return m.CancelReply(head.about)
         case Function.COMPLETE:

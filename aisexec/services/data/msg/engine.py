@@ -178,9 +178,7 @@ class Msg(Service):
 
     def replicas(self) -> Iterator[Replicas]:
         if self.table.queues or self.table.groups:
-            # Members of 1.13.0 that wait for quorum do not announce that they have received everything.
-            is_sent = self._mode is not Mode.SERVING and not self._transfer.unfinished
-            lacking = {} if is_sent else self._transfer.lacking
+            lacking = self._transfer.lacking
             # After a merge, each old partition may have contents that the others lack.
             own = lacking.get(self.context.nodeid)
             receivers = {nodeid for nodeid, partition in lacking.items() if partition != own}
@@ -352,7 +350,7 @@ class Msg(Service):
         """Multicast a queue's expiry, if possible now. The expiry timer retries until the queue is gone."""
         is_kept = self._operations.is_blocked(queue) or queue.is_kept_by_messages
         if self._mode is Mode.SERVING and not is_kept:
-            self.calls.submit(Expire(queue.key, queue.close_time, keeps_unread=queue.durable))
+            self.calls.submit(Expire(queue.key, queue.close_time))
 
     # ------------------------------------------------------------- synchronisation
 

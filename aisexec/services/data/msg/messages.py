@@ -69,8 +69,6 @@ class Expire(NamedTuple):
 
     queue: Key
     close_time: int
-    keeps_unread: bool = False
-    """True if a durable queue with messages stays."""
 
 
 class GroupCreate(NamedTuple):
@@ -317,7 +315,7 @@ class UnlinkedEntry(NamedTuple):
 
 
 class LeftOpenEntry(NamedTuple):
-    """A queue that the absent node `nodeid` may still have open. It is sent from LEVEL_2_0_0 on."""
+    """A queue that the absent node `nodeid` may still have open."""
 
     queue: Key
     nodeid: int

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import Context
 from aisexec.services.data.msg import messages as m
@@ -143,9 +142,7 @@ class Operations:
         queue = self._table.queues.get(operation.queue)
         if queue is None or self.is_blocked(queue):
             return
-        # A message can arrive while the expiry is in flight. A member of 1.13.0 keeps only durable ones.
-        keeps_unread = operation.keeps_unread and queue.durable
-        if (keeps_unread or self._context.protocol_level >= LEVEL_2_0_0) and queue.is_kept_by_messages:
+        if queue.is_kept_by_messages:  # a message can arrive while the expiry is in flight
             return
         if queue.linked and queue.opener is None and queue.close_time == operation.close_time:
             self._table.expire(queue)

@@ -2,12 +2,11 @@
 
 Totem cannot withdraw them, and would deliver them after the next synchronisation. A late purge could then
 delete the messages of a lock's next holder. So their node announces them in that synchronisation, and all
-members discard them. A member of 1.13.0 would apply them, so nothing is recalled beside one.
+members discard them.
 """
 
 from __future__ import annotations
 
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.base.service import Context
 from aisexec.services.data.msg import codec
 from aisexec.services.data.msg.results import Results
@@ -37,9 +36,8 @@ class Recall:
 
     def announce(self) -> bool:
         """Multicast this node's recall, if it has one. Return False if the send queue is full."""
-        context = self._context
-        if self._is_due and self._own and context.protocol_level >= LEVEL_2_0_0:
-            self._is_due = not context.multicast([codec.pack_recall(self._ring_seq, self._own)])
+        if self._is_due and self._own:
+            self._is_due = not self._context.multicast([codec.pack_recall(self._ring_seq, self._own)])
         else:
             self._is_due = False
         return not self._is_due

@@ -22,7 +22,7 @@ from aisexec.services.durable.owner import Slices
 from aisexec_ipc.structure import NamedTuple
 
 PREFIX: Final = b"msg/"
-"""Begins the keys of queues and messages. Release 1.13.0 deletes the other keys of this service."""
+"""Begins the keys of queues and messages."""
 TIMES: Final = b"msg-times/"
 CLOCK: Final = b"msg-clock"
 SERVICE_PREFIX: Final = b"msg"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from aisexec.services.base.messages import LEVEL_2_0_0, PROTOCOL_LEVEL
 from aisexec.services.base.serials import Key
 from aisexec.services.data.msg import messages as m
 from aisexec.services.data.msg._message_list import MessageList
@@ -18,16 +17,11 @@ from aisexec_ipc.layouts.sa import TIME_END
 
 
 def snapshot(
-    table: Table,
-    now: float,
-    blocks: Blocks | None = None,
-    *,
-    defers_delays: bool = False,
-    level: int = PROTOCOL_LEVEL,
+    table: Table, now: float, blocks: Blocks | None = None, *, defers_delays: bool = False
 ) -> Iterator[m.Entry]:
     """Yield the snapshot entries that describe a table. `now` is the monotonic time.
 
-    With `defers_delays`, the snapshot lacks the remaining delays of durable jobs. `level` is the ring's.
+    With `defers_delays`, the snapshot lacks the remaining delays of durable jobs.
     """
     for nodeid, ranges in table.incarnations.items():
         for serials in ranges:
@@ -45,8 +39,7 @@ def snapshot(
         for inserted, queue in group.members.values():
             yield m.MemberEntry(inserted, queue.key, group.name)
     yield from map(m.UnlinkedEntry, table.unlinked)
-    if level >= LEVEL_2_0_0:
-        yield from (m.LeftOpenEntry(key, node) for key, nodes in table.left_open.items() for node in nodes)
+    yield from (m.LeftOpenEntry(key, node) for key, nodes in table.left_open.items() for node in nodes)
     yield from (m.AwaitedEntry(sender_id, *reply) for sender_id, reply in table.awaited.items())
     yield m.EndEntry()
 

@@ -77,8 +77,7 @@ class Sync:
         self._steps: Iterator[None] = iter(())
 
     def _packed_snapshot(self) -> Iterator[bytes]:
-        now, level = self._context.now, self._context.protocol_level
-        entries = snapshot(self._table, now, self._blocks, defers_delays=self._defers_delays, level=level)
+        entries = snapshot(self._table, self._context.now, self._blocks, defers_delays=self._defers_delays)
         return map(codec.pack_entry, entries)
 
     @property

@@ -36,8 +36,8 @@ times in a row, its node sends that `Want` *early*, before the client asks. The 
 from the client until it asks, and `ack_timeout` starts then. After 50 ms, or when the ring ends, the node
 returns them uncounted.
 
-From LEVEL_2_0_0, each message that names a worker includes its pid and back-off, and `Hello` has the age of
-each hold. Two more messages need that level:
+Each message that names a worker includes its pid and back-off, and `Hello` has the age of each hold. Two
+messages concern failed deliveries:
 
 * `Fail` replaces the `Settle` that abandons jobs, if any of them has failed before. In a merge, it counts
   like `Postpone`.

@@ -60,5 +60,5 @@ class Begins:
 
     def _submit(self, session: Session, jobs: list[tuple[bytes, int]]) -> None:
         replica, worker = self._replica, session.worker
-        if jobs and replica.moves_failed_jobs and replica.is_available and replica.is_durable(worker.name):
+        if jobs and replica.is_available and replica.is_durable(worker.name):
             replica.submit(Begin(worker, jobs))

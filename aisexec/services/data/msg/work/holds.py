@@ -97,10 +97,9 @@ class Holds:
         """Return the number of a queue's jobs that workers hold."""
         return len(self.of_queue(queue))
 
-    def since(self, worker: Worker, ident: bytes, default: float) -> float:
-        """Return the time at which a worker was granted a job, or `default` if it does not hold the job."""
-        hold = line.held.get(ident) if (line := self.lines.get(worker.name)) else None
-        return hold.since if hold is not None and hold.worker.key == worker.key else default
+    def since(self, name: bytes, ident: bytes) -> float:
+        """Return the time at which a held job was granted."""
+        return self.lines[name].held[ident].since
 
     def install(self, holds: Iterable[tuple[Worker, bytes, float]]) -> None:
         """Replace the record after a membership change. Holds of jobs that no longer exist are dropped.
@@ -162,13 +161,11 @@ class Holds:
         if is_changed:
             self._acknowledged(queue)
 
-    def settle(
-        self, settle: Settle, append: Callable[[Queue, bytes], None] | None = None, has_begins: bool = False
-    ) -> int:
+    def settle(self, settle: Settle, append: Callable[[Queue, bytes], None] | None = None) -> int:
         """End a worker's holds, and return the number of the named jobs that it did not hold.
 
         If `append` is given, it takes over each job that goes to the end of its queue. That then includes the
-        abandoned jobs that have failed before. `has_begins` is True if the ring uses Begin messages.
+        abandoned jobs that have failed before.
         """
         _, worker, outcome, jobs, _ = settle
         line = self.lines.get(worker.name)
@@ -192,7 +189,7 @@ class Holds:
                 self._remove(line, queue, hold.position)
             elif outcome is WorkOutcome.UNSEEN:
                 line.cursor = min(line.cursor, hold.position)
-                if deliveries and has_begins:  # the client had the job, so a Begin may have to be undone
+                if deliveries:  # the client had the job, so a Begin may have to be undone
                     is_changed = True
                     if begun_delivery(job):
                         queue.replace(PRIORITY, hold.position, with_failures(job, deliveries - 1))

@@ -6,7 +6,7 @@ Each message names the ring for which it was made, and has no effect in another 
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from enum import IntEnum
 from itertools import starmap
 from math import ceil
@@ -67,7 +67,7 @@ class Worker(NamedTuple):
     max_deliveries: int
     dead_letter: bytes
     details: bytes = _NO_DETAILS
-    """Its packed DETAILS. Messages lack them beside a member of 1.13.0, so only `key` identifies a worker."""
+    """Its packed DETAILS. Only `key` identifies a worker."""
 
     @property
     def pid(self) -> int:
@@ -93,8 +93,8 @@ class Hello(NamedTuple):
     version: Version
     worker: Worker | None
     idents: Sequence[bytes]
-    ages: Sequence[int] = ()
-    """The milliseconds for which each job has been held. They are not sent beside a member of 1.13.0."""
+    ages: Sequence[int]
+    """The milliseconds for which each job has been held."""
 
 
 class Declare(NamedTuple):
@@ -148,20 +148,14 @@ class Postpone(NamedTuple):
 
 
 class Fail(NamedTuple):
-    """Abandons jobs. Those that have failed before move to the end of the queue, with the worker's back-off.
-
-    It needs LEVEL_2_0_0.
-    """
+    """Abandons jobs. Those that have failed before move to the queue's end, with the worker's back-off."""
 
     serial: int
     settle: Settle
 
 
 class Begin(NamedTuple):
-    """Stores in held jobs the number of their delivery, so that it counts even if all holds are lost.
-
-    It needs LEVEL_2_0_0.
-    """
+    """Stores in held jobs the number of their delivery, so that it counts if all holds are lost."""
 
     worker: Worker
     jobs: Sequence[tuple[bytes, int]]
@@ -198,7 +192,8 @@ WorkMessage = Hello | Declare | Put | Want | Settle | Postpone | Fail | Begin | 
 class WorkHead(NamedTuple):
     """The layout that all messages share. Two names and a body follow. `pack` shows the use of each field.
 
-    If `other_size` has the flag `_HAS_DETAILS`, the worker's DETAILS precede the body.
+    If `other_size` has the flag `_HAS_DETAILS`, the worker's DETAILS precede the body. A member of 2.0.0
+    leaves them out of what it submits during a synchronisation.
     """
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
@@ -214,7 +209,6 @@ class WorkHead(NamedTuple):
 
 
 WORK_HEAD = Layout(WorkHead, align=0)
-_IDENT: Final = struct.Struct("12s")
 _SETTLED: Final = struct.Struct("<12sI")
 _WOKEN: Final = struct.Struct("<12sQ")
 _AGED: Final = struct.Struct("<12sQ")
@@ -229,8 +223,8 @@ _make: Any = tuple.__new__
 """Builds a named tuple in a third of its constructor's time. Every node decodes every message."""
 
 
-def pack(ring_seq: int, message: WorkMessage, *, is_detailed: bool = True) -> bytes:
-    """Encode a message for the ring `ring_seq`. Unless `is_detailed`, it has the format of 1.13.0."""
+def pack(ring_seq: int, message: WorkMessage) -> bytes:
+    """Encode a message for the ring `ring_seq`."""
     name = other = details = body = b""
     serial = time = number = detail = nodeid = most = 0
     worker: Worker | None = None
@@ -260,12 +254,12 @@ def pack(ring_seq: int, message: WorkMessage, *, is_detailed: bool = True) -> by
         detail, serial = Variant.CONFIRM, message.serial
     else:
         (number, detail), worker, idents, ages = message
-        time = is_detailed and bool(ages)
-        body = b"".join(map(_AGED.pack, idents, ages) if time else idents)
+        time = bool(ages)
+        body = b"".join(map(_AGED.pack, idents, ages))
     if worker is not None:
         (nodeid, serial), name, most, other, details = worker
     other_size = len(other)
-    if details and is_detailed:
+    if details:
         other, other_size = other + details, other_size | _HAS_DETAILS
     ident, size = _IDS[type(message)], _HEAD.size + len(name) + len(other) + len(body)
     fields = ring_seq, serial, time, number, detail, nodeid, most, len(name), other_size
@@ -310,8 +304,6 @@ def _unpack(function: Function, packed: bytes) -> tuple[int, WorkMessage]:
     if function is Function.DECLARE:
         return ring_seq, Declare(serial, time, name, other, number, bool(detail))
     version, holder = Version(number, detail), worker if nodeid else None
-    if not time:
-        return ring_seq, Hello(version, holder, list(_idents(body)))
     held = list(_AGED.iter_unpack(body))
     return ring_seq, Hello(version, holder, [ident for ident, _ in held], [age for _, age in held])
 
@@ -336,7 +328,3 @@ def _unpack_variant(variant: Variant, worker: Worker, number: int, most: int, bo
         raise BadMessageError(f"serial number {serial}, a delay of {delay} ms, or a request for {most} jobs")
     jobs = list(_SETTLED.iter_unpack(body[_POSTPONED.size :]))
     return Postpone(serial, delay, Settle(number, worker, WorkOutcome.REJECTED, jobs, most))
-
-
-def _idents(body: bytes) -> Iterator[bytes]:
-    return (ident for (ident,) in _IDENT.iter_unpack(body))

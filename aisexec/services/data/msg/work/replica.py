@@ -14,7 +14,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Protocol
 
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import Context
@@ -84,8 +83,6 @@ class Replica:
         """The ring whose messages are applied; 0 from a regular configuration until it is synchronised."""
         self.is_agreed = False
         """True from the last member's hello until the next transitional configuration."""
-        self.moves_failed_jobs = False
-        """True if all members of the ring `ring_seq` know Fail, Begin and the details of workers."""
         self._agreed_in = self._changes = 0
         """The version of this node's record of holds."""
         self._is_needed = self._has_said_hello = False
@@ -138,7 +135,7 @@ class Replica:
         return all(self.holds.job(name, job[IDENT]) for job in jobs)
 
     def submit(self, message: m.WorkMessage, *, safe: bool = False) -> None:
-        self._outbox.submit([m.pack(self.ring_seq, message, is_detailed=self.moves_failed_jobs)], safe=safe)
+        self._outbox.submit([m.pack(self.ring_seq, message)], safe=safe)
 
     def postpone(self, settle: m.Settle, delay: int) -> int:
         """Submit a Postpone, and return its serial number."""
@@ -160,12 +157,11 @@ class Replica:
         self.is_agreed = False
         self.delays.stop()
         if not transitional:
-            self.ring_seq, self.moves_failed_jobs = 0, False
+            self.ring_seq = 0
 
     def on_activated(self, ring_seq: int) -> None:
         """Begin a new ring, whose table has just been installed."""
         self.ring_seq, self._hellos, self._has_said_hello = ring_seq, {}, False
-        self.moves_failed_jobs = self._context.protocol_level >= LEVEL_2_0_0
         self._is_needed = any(queue.is_work_queue for queue in self._table)
 
     def say_hello(self, *, is_needed: bool = False) -> None:
@@ -176,11 +172,11 @@ class Replica:
             self._has_said_hello, version = True, m.Version(self._agreed_in, self._changes)
             now = self._context.now
             for worker, idents in self.holds.by_worker().items():
-                ages = [max(0, int(1000 * (now - self.holds.since(worker, ident, now)))) for ident in idents]
+                ages = [max(0, int(1000 * (now - self.holds.since(worker.name, ident)))) for ident in idents]
                 for at in range(0, len(idents), PREFETCH_MAX):
                     part = slice(at, at + PREFETCH_MAX)
                     self.submit(m.Hello(version, worker, idents[part], ages[part]))
-            self.submit(m.Hello(version, None, ()))
+            self.submit(m.Hello(version, None, (), ()))
 
     def _on_hello(self, nodeid: int, hello: m.Hello) -> None:
         self._hellos.setdefault(nodeid, []).append(hello)
@@ -201,9 +197,8 @@ class Replica:
         for _, worker, idents, ages in hellos:
             if worker is None:
                 continue
-            for index, ident in enumerate(idents):
-                since = now - ages[index] / 1000 if ages else self.holds.since(worker, ident, now)
-                yield worker, ident, since
+            for ident, age in zip(idents, ages, strict=True):
+                yield worker, ident, now - age / 1000
 
     # Delivered messages.
 
@@ -317,7 +312,7 @@ class Replica:
     ) -> None:
         worker, missed = settle.worker, None
         if not self.is_paused(worker.name):
-            missed = self.holds.settle(settle, append, self.moves_failed_jobs)
+            missed = self.holds.settle(settle, append)
             self._changes += 1
         if settle.most:
             self.holds.want(worker, settle.most)

@@ -24,8 +24,8 @@ from aisexec_ipc.layouts.msg import MSG_LIST_RESPONSE, MSG_NAME_REQUEST, MsgList
 from aisexec_ipc.layouts.msg_work import (
     BACKOFF,
     CALLS,
-    CAN_UNCOUNT,
     DELAY_MAX,
+    FEATURE_LEVEL,
     HOLDER,
     JOB_COUNTS,
     PREFETCH_MAX,
@@ -172,7 +172,7 @@ class WorkRequests:
     def _on_feature(
         self, request: WorkRequest, session: Session, call: int, number: int, body: bytes
     ) -> CsError:
-        """Handle a request that needs the FEATURES notice."""
+        """Handle one of the less frequent requests."""
         if request is WorkRequest.EXTEND:
             # It involves no other node, and a worker that keeps a job must always be able to end that.
             milliseconds, tag = split_milliseconds(body, 0, TIME_END)
@@ -293,7 +293,7 @@ class WorkRequests:
 
     def _report(self, client: int) -> None:
         notify(self._context, client, WorkNotice.QUORUM, number=self._replica.has_quorum)
-        notify(self._context, client, WorkNotice.FEATURES, number=CAN_UNCOUNT)
+        notify(self._context, client, WorkNotice.FEATURES, number=FEATURE_LEVEL)
 
 
 def _backoff_in(message: bytes) -> tuple[float, float]:

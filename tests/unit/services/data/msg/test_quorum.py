@@ -7,7 +7,6 @@ import pytest
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import text
 from aisexec.services.base.lease import configured_lease
-from aisexec.services.base.messages import LEVEL_2_0_0
 from aisexec.services.data.msg import refusals, requests
 from aisexec.services.data.msg.limits import MSG_UNLINKED_MAX
 from aisexec.totem.types import Configuration, RingId
@@ -285,16 +284,6 @@ def test_queue_keeps_its_name_if_it_has_only_expired_while_its_reader_was_cut_of
     assert FakeClient(three.nodes[0]).put(b"a", b"short") == OK
 
 
-def test_snapshot_for_an_older_member_has_no_entry_that_it_does_not_know() -> None:
-    three = Three()
-    three.cut()
-    three.nodes[0] = Node(1, 2.0)
-    for node in three.nodes:
-        node.context.protocol_level = LEVEL_2_0_0 - 1
-    three.form(*three.nodes[:2])
-    assert (bool(three.nodes[1].msg.table.opened), three.nodes[0].msg.table.left_open) == (False, {})
-
-
 def test_acknowledged_message_survives_any_number_of_later_refusals(monkeypatch: pytest.MonkeyPatch) -> None:
     """The others refuse the message as the ring breaks, but its sender's node accepts it."""
     monkeypatch.setattr(refusals, "MSG_REFUSED_MAX", 1024)
@@ -340,16 +329,6 @@ def test_change_in_the_send_queue_of_a_paused_daemon_has_no_effect(change: bytes
     assert three.nodes[0].waiting() == [b"old", b"next holder"]
     three.pass_time(1)
     assert three.client.error(change) == OK
-
-
-def test_late_change_beside_an_older_member_is_applied_by_all() -> None:
-    three = Three()
-    for node in three.nodes:
-        node.context.protocol_level = LEVEL_2_0_0 - 1
-    three.client.send(CHANGES["send"])
-    three.third.context.pass_time(LEASE + 5)
-    assert three.heal().agree()
-    assert (three.errors(), three.nodes[0].waiting()) == ([TIMEOUT], [b"old", b"a"])
 
 
 def get_as_the_ring_breaks(three: Three, *, is_removed: bool) -> int:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.base.messages import LEVEL_1_13_0, LEVEL_2_0_0
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import DEFAULT_RETENTION, MsgRequest
 from tests.unit.services.data.msg.support import SECOND, FakeClient, Node, Ring, attributes
@@ -50,15 +49,12 @@ def test_a_chosen_hour_deletes_unread_messages():
     assert client.about(MsgRequest.STATUS_GET) == CsError.NOT_EXIST
 
 
-@pytest.mark.parametrize(("level", "names"), [(LEVEL_2_0_0, [b"q"]), (LEVEL_1_13_0, [])])
-def test_a_message_that_overtakes_the_expiry_stays_unless_an_old_member_deletes_it(level, names):
+def test_a_message_that_overtakes_the_expiry_stays():
     ring, client = closed_queue(DEFAULT_RETENTION)
     coordinator = ring.nodes[0]
-    for node in ring.nodes:
-        node.context.protocol_level = level
     coordinator.context.pass_time(HOUR + 0.5)
     expiry = coordinator.context.ordinary.popleft()
     assert client.put(b"late") == CsError.OK
     for node in ring.nodes:
         node.deliver(coordinator.nodeid, expiry)
-        assert list(node.msg.table.names) == names
+        assert list(node.msg.table.names) == [b"q"]

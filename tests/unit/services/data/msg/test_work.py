@@ -186,8 +186,7 @@ WORKER = m.Worker(Key(2, 9), b"q", 3, b"dead")
 @pytest.mark.parametrize(
     "message",
     [
-        m.Hello(m.Version(4, 7), WORKER, [b"i" * 12]),
-        m.Hello(m.Version(4, 7), None, []),
+        m.Hello(m.Version(4, 7), None, [], []),
         m.Declare(9, 5, b"q", b"dead", 100, True),
         m.Put(9, 5, b"q", (2, 0), work.pack_batch([b"hi", b""])),
         m.Want(WORKER, 5),
@@ -210,6 +209,11 @@ def test_messages_decode_whole_and_not_truncated(message):
     assert m.unpack(function, packed) == (8, message)
     with pytest.raises(AnomalyError):
         m.unpack(function, packed[:-1])
+
+
+def test_message_without_the_details_of_its_worker_is_decoded():
+    packed = m.pack(0, m.Want(WORKER._replace(details=b""), 0))
+    assert m.unpack(m.Function.WANT, packed) == (0, m.Want(WORKER, 0))
 
 
 @pytest.mark.parametrize(
