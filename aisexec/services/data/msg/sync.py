@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Iterator
 from enum import Enum, auto
 from typing import Final
@@ -62,11 +63,13 @@ class Sync:
         self._persistence = persistence
         self.ring_seq = ring_seq
         self._phase = Phase.FLUSHING
+        # A cycle would keep the received snapshots in memory until the next full garbage collection.
+        this: Sync = weakref.proxy(self)
         self._exchange = Exchange(
             context.nodeid,
             exec_id(SERVICE, codec.Function.STATE),
             codec.state_head(ring_seq, context.wall_time, origin, offers_blocks=table.messages > 0),
-            self._packed_snapshot,
+            lambda: this._packed_snapshot(),
             codec.unpack_entries,
             preferred=with_times,
         )

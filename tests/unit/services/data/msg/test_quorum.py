@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import gc
+import weakref
+
 import pytest
 
 from aisexec.config.types.options import ExecutiveOptions
@@ -282,6 +285,20 @@ def test_queue_keeps_its_name_if_it_has_only_expired_while_its_reader_was_cut_of
     assert b"short" not in three.nodes[0].msg.table.names
     assert three.heal().agree()
     assert FakeClient(three.nodes[0]).put(b"a", b"short") == OK
+
+
+def test_old_synchronisation_is_freed_without_the_garbage_collector() -> None:
+    three = Three()
+    three.cut()
+    three.heal()
+    gc.disable()
+    try:
+        exchanges = [weakref.ref(node.msg._sync._exchange) for node in three.nodes]
+        three.cut()
+        three.heal()
+        assert [exchange() for exchange in exchanges] == [None] * 3
+    finally:
+        gc.enable()
 
 
 def test_acknowledged_message_survives_any_number_of_later_refusals(monkeypatch: pytest.MonkeyPatch) -> None:

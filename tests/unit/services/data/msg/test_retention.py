@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import DEFAULT_RETENTION, MsgRequest
 from tests.unit.services.data.msg.support import SECOND, FakeClient, Node, Ring, attributes
