@@ -1,7 +1,7 @@
 """Checker: no worker gets a job before the delay of its put, or of a confirmed nack, is over.
 
 A nack's delay needs what keeps any change of its queue: a disk, or for a queue that is not durable a node
-that stays with the quorum.
+that stays with the quorum. It does not bind a node that the others had left out, and that has not noticed it.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from collections import defaultdict
 from itertools import chain
 
 from aisexec_tools.sim.checkers.calls import programs
-from aisexec_tools.sim.checkers.index import index
-from aisexec_tools.sim.cluster.history import History, Notified, Violation
+from aisexec_tools.sim.checkers.index import Tenure, index
+from aisexec_tools.sim.cluster.history import History, Incarnation, Notified, Violation
 from aisexec_tools.sim.services.msg.deliveries import Delivery, deliveries
 from aisexec_tools.sim.services.msg.job_program import DURABLE_QUEUE
 from aisexec_tools.sim.services.msg.one_worker import may_grant_jobs
@@ -37,7 +37,8 @@ def check(history: History) -> None:
     for some in by_job.values():
         for nacked, nack in ((grant, grant.postponed) for grant in some if grant.postponed is not None):
             for other in (other for other in some if _follows(other, nacked, nack)):
-                if _is_during(history, other, nack) and _must_last(history, nacked, nack, other.event.at):
+                is_early = _is_during(history, other, nack) and not _is_old_grant(history, other, nack)
+                if is_early and _must_last(history, nacked, nack, other.event.at):
                     raise _early(other, nack)
 
 
@@ -52,6 +53,18 @@ def _follows(other: Delivery, delivery: Delivery, nack: Notified) -> bool:
     if 0 < delivery.max_deliveries <= deliveries:
         return False
     return bool(later > deliveries or other.asked_at > nack.content[0])
+
+
+def _is_old_grant(history: History, other: Delivery, nack: Notified) -> bool:
+    """Return whether `other` comes from a ring that the nack's node had left, without the node of `other`."""
+    old = _tenure_at(history, other.event.incarnation, other.event.at)
+    new = _tenure_at(history, nack.incarnation, nack.at)
+    is_left_out = other.event.incarnation[0] not in new.members
+    return is_left_out and old.at < new.at and not set(old.members).isdisjoint(new.members)
+
+
+def _tenure_at(history: History, incarnation: Incarnation, at: float) -> Tenure:
+    return [tenure for tenure in index(history).tenures[incarnation] if tenure.at <= at][-1]
 
 
 def _must_last(history: History, delivery: Delivery, nack: Notified, until: float) -> bool:
