@@ -87,6 +87,9 @@ RECORD_WAIT_MAX: Final = 1.0
 
 # The last messages and writes.
 
+JOBS_TIMEOUT: Final = 2.0
+"""How long the daemon waits for the puts in flight, and for the return of its workers' jobs."""
+
 LEAVE_FLUSH_TIMEOUT: Final = 1.0
 """How long the daemon waits for the token to take the services' final messages."""
 

@@ -120,7 +120,7 @@ KEPT: Final[Mapping[str, frozenset[int]]] = {
         {
             MsgRequest.QUEUE_CLOSE, MsgRequest.GROUP_TRACK_STOP, MsgRequest.CANCEL, MsgRequest.WAIT,
             MsgRequest.GIVE_UP, WorkRequest.CANCEL, WorkRequest.SETTLE, WorkRequest.POSTPONE,
-            WorkRequest.EXTEND, WorkRequest.UNCOUNT,
+            WorkRequest.EXTEND, WorkRequest.UNCOUNT, WorkRequest.RETURN,
         }
     ),
 }  # fmt: skip

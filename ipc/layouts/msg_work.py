@@ -41,7 +41,10 @@ DOUBLINGS_MAX: Final = 64
 OLDEST_FEATURE_LEVEL: Final = 3
 """The feature level of release 2.0.0.  The library refuses a lower one, which the handshake cannot tell."""
 
-FEATURE_LEVEL: Final = 3
+CAN_RETURN: Final = 4
+"""The lowest feature level of a daemon that knows RETURN."""
+
+FEATURE_LEVEL: Final = CAN_RETURN
 """The feature level of this daemon."""
 
 UNCOUNTED_MAX: Final = 1024
@@ -86,6 +89,11 @@ class WorkRequest(IntEnum):
     """Lists the held jobs of the queue in a MsgNameRequest, on any connection of the service.
 
     The response is a MsgListResponse, and each job's identity and HOLDER.
+    """
+    RETURN = 52
+    """Abandons the deliveries whose tags follow, but makes no job a dead letter.
+
+    It has no RESULT, and needs the feature level CAN_RETURN.
     """
 
 

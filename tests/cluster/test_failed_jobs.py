@@ -123,11 +123,11 @@ def test_job_of_a_lost_node_waits_for_the_backoff_of_its_worker(new_cluster: New
         assert drain(queue, 20) == [(data, 1) for data in OTHERS]
 
 
-def test_restarts_of_the_only_daemon_count_as_failures(new_cluster: NewCluster) -> None:
+def test_crashes_of_the_only_daemon_count_as_failures_and_stops_do_not(new_cluster: NewCluster) -> None:
     cluster = new_cluster("a", settings("a"))
     cluster.start()
     fill(cluster[1])
-    for number, end in enumerate((cluster[1].stop, cluster[1].kill), 1):
+    for number, end in ((1, cluster[1].stop), (1, cluster[1].kill), (2, cluster[1].kill)):
         with worker(cluster[1]) as queue:
             job = queue.get(PATIENT)
             assert (job.data, job.deliveries) == (b"bad", number)
@@ -136,7 +136,7 @@ def test_restarts_of_the_only_daemon_count_as_failures(new_cluster: NewCluster) 
         cluster.start()
     with worker(cluster[1]) as queue:
         assert drain(queue, 1, timeout=0) == [(OTHERS[0], 1)]
-        assert [data for data, _ in drain(queue, 22)] == [*OTHERS[1:], b"commit", b"commit", b"bad"]
+        assert [data for data, _ in drain(queue, 23)] == [*OTHERS[1:], *[b"commit"] * 3, b"bad"]
 
 
 def test_job_that_was_given_back_is_not_counted_after_a_restart(new_cluster: NewCluster) -> None:
@@ -175,26 +175,18 @@ def test_show_names_the_holder_even_on_a_node_that_has_joined(new_cluster: NewCl
 
 @pytest.mark.executed
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-def test_failed_job_keeps_its_place_until_the_last_node_is_upgraded(new_cluster: NewCluster) -> None:
+def test_failed_job_moves_beside_the_previous_release(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aa", settings("aa", checkout=released()))
     cluster.start()
     fill(cluster[1])
     upgrade_node(cluster, 1)
-    for number, nodeid in enumerate((1, 2, 1, 2), 1):
-        with worker(cluster[nodeid], backoff=600) as queue:
+    for number, nodeid in enumerate((2, 1), 1):
+        with worker(cluster[nodeid], backoff=None) as queue:
             wait_until(lambda: not queue.counts().unacknowledged, PATIENT, "the job is back")
             job = queue.get(PATIENT)
             assert (job.data, job.deliveries) == (b"bad", number)
-            assert order(cluster[1]) == order(cluster[2]) == [b"bad", *OTHERS]
-            holder = holders(cluster[1])[0]
+            holder = holders(cluster[3 - nodeid])[0]
             assert holder is not None
-            assert (holder["nodeid"], holder["pid"]) == (nodeid, None)
-    assert "does not say who holds a job" in show(cluster[2])
-
-    # This hold dates from the mixed ring, and ends in the upgraded one.
-    with worker(cluster[1]) as queue:
-        wait_until(lambda: not queue.counts().unacknowledged, PATIENT, "the job is back")
-        job = queue.get(PATIENT)
-        upgrade_node(cluster, 2)
+            assert (holder["nodeid"], holder["pid"]) == (nodeid, os.getpid())
     moved = [*OTHERS, b"bad"]
     wait_until(lambda: order(cluster[1]) == order(cluster[2]) == moved, PATIENT, "the job is at the end")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from aisexec_tools.sim.checkers.calls import programs
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.msg.deliveries import Delivery, deliveries
@@ -16,8 +17,7 @@ FAILURES = {
     "exit": (THREE, 99, "{at} exit 1 {pid}"),
     "timeout": (THREE, 1, ""),
     "lost node": (THREE, 99, "{at} crash 1\n{later} start 1"),
-    "daemon restart": (THREE, 99, "{at} stop 1 0\n{later} start 1"),
-    "only daemon restarts": (ONE, 99, "{at} stop 1 0\n{later} start 1"),
+    "only daemon crashes": (ONE, 99, "{at} crash 1\n{later} start 1"),
     "only node loses power": (ONE, 99, "{at} unplug 1\n{later} start 1"),
     "all nodes lose power": (
         THREE,
@@ -26,6 +26,15 @@ FAILURES = {
     ),
 }
 """The cluster, the ack timeout, and the steps that end a delivery."""
+
+STOPS = {
+    "daemon stops": (THREE, 99, "{at} stop 1 0\n{later} start 1"),
+    "daemon restarts": (THREE, 99, "{at} restart 1 2"),
+    "only daemon stops": (ONE, 99, "{at} stop 1 0\n{later} start 1"),
+    "only daemon restarts": (ONE, 99, "{at} restart 1 2"),
+    "worker ends in the stop": (THREE, 99, "{at} stop 1 2\n{at}.5 exit 1 {pid}\n{later} start 1"),
+}
+"""The same for the planned ends of a delivery."""
 
 LAST_WORKER = 29
 """The time at which a worker begins to acknowledge all jobs."""
@@ -42,7 +51,7 @@ def worker(at: float, pid: int, options: str, take: str) -> str:
 
 
 def after_failures(failure: str, times: int, queue: str = "jobs", backoff: int = 0) -> list[Delivery]:
-    cluster, timeout, steps = FAILURES[failure]
+    cluster, timeout, steps = (FAILURES | STOPS)[failure]
     plan = cluster + JOBS.format(queue=queue)
     for at in (5, 17)[:times]:
         plan += worker(at, 100 + at, f"{queue} 1 {timeout} 0 {backoff}", "1 0 keep")
@@ -70,7 +79,7 @@ def test_other_jobs_run_after_the_second_failure(failure: str) -> None:
     assert numbers(after_failures(failure, 2)) == [(0, 1), (0, 2), *OTHERS, (0, 3)]
 
 
-@pytest.mark.parametrize("failure", ["exit", "timeout", "lost node", "daemon restart"])
+@pytest.mark.parametrize("failure", ["exit", "timeout", "lost node"])
 def test_job_of_a_volatile_queue_moves_too(failure: str) -> None:
     assert numbers(after_failures(failure, 2, "chores")) == [(0, 1), (0, 2), *OTHERS, (0, 3)]
 
@@ -81,6 +90,34 @@ def test_failed_job_waits_for_the_backoff(failure: str) -> None:
     some = after_failures(failure, 2, backoff=backoff)
     assert numbers(some) == [(0, 1), (0, 2), *OTHERS, (0, 3)]
     assert some[-1].event.at > max(some[1].event.at + backoff, LAST_WORKER + 2)
+
+
+@pytest.mark.parametrize("stop", STOPS)
+def test_planned_stop_counts_no_delivery(stop: str) -> None:
+    assert numbers(after_failures(stop, 2)) == [(0, 1), (0, 1), (0, 1), *OTHERS]
+
+
+@pytest.mark.parametrize("outcome", ["ack", "nack"])
+def test_worker_settles_its_job_while_the_services_stop(outcome: str) -> None:
+    plan = THREE + "heal 20\n3 use 1 50 msg\n3 msg.work 1 50 jobs 1 30 0\n4 msg.put 1 50 1 20\n"
+    plan += worker(5, 100, "jobs 1 99 1 0", f"1 2 {outcome}")
+    plan += "6 stop 1 2\n7.5 msg.put 1 50 1 20\n11 start 1\n"
+    some = delivered(plan + worker(15, 200, "jobs 1 99 1 0", "1 0 ack"))
+    assert [number for _, number in numbers(some)] == [1, 1]
+    assert (some[1].job == some[0].job) == (outcome == "nack")
+
+
+@pytest.mark.parametrize("cluster", [ONE, THREE], ids=["one", "three"])
+@pytest.mark.parametrize("queue", ["jobs", "chores"])
+def test_stopping_daemon_answers_each_put_that_it_has_queued(cluster: str, queue: str) -> None:
+    plan = cluster + f"heal 20\n3 use 1 50 msg\n3 msg.work 1 50 {queue} 1 30 0\n5.01 leave 1\n9 start 1\n"
+    plan += "".join(f"{5 + 0.0005 * step:.4f} msg.put 1 50 1 20\n" for step in range(150))
+    result = run(parse(plan + worker(14, 200, f"{queue} 200 99 0 0", "1 0 ack")))
+    assert not result.failed, result.what
+    events = [event for program in programs(result.history, "msg") for event in program.events]
+    answered = {event.content[0] for event in events if event.event == "queued"}
+    assert 0 < len(answered) < 150
+    assert {one.message for one in deliveries(result.history)} <= answered
 
 
 def test_backoff_of_a_job_that_was_put_with_a_delay_does_not_count_as_lateness() -> None:

@@ -12,7 +12,13 @@ from collections.abc import Mapping, Sequence
 from math import inf
 from typing import Final, NamedTuple
 
-from aisexec.exit_limits import CATCH_UP_TIMEOUT, LEAVE_FLUSH_TIMEOUT, PROGRAMS_END_TIMEOUT, WRITE_TIMEOUT
+from aisexec.exit_limits import (
+    CATCH_UP_TIMEOUT,
+    JOBS_TIMEOUT,
+    LEAVE_FLUSH_TIMEOUT,
+    PROGRAMS_END_TIMEOUT,
+    WRITE_TIMEOUT,
+)
 from aisexec.node.executive import Executive
 from aisexec.node.exit.transfers import Transfers
 from aisexec.services.base.exit import ExitWait, Reason, Stage
@@ -33,10 +39,13 @@ class Rule(NamedTuple):
 RULES: Final[Mapping[Stage, Rule]] = {
     # A transfer can become necessary in any stage, as when the other holder stops at the same time.
     # It comes first, because a standby needs the data to take over.
-    Stage.TRANSFERRING: Rule(renews=(Stage.SENDING,), resets=(Stage.WRITING, Stage.CATCHING_UP)),
+    Stage.TRANSFERRING: Rule(
+        renews=(Stage.SENDING,), resets=(Stage.RETURNING, Stage.WRITING, Stage.CATCHING_UP)
+    ),
     Stage.PREPARING: Rule(),
     Stage.WORKING: Rule(),
     Stage.STOPPING: Rule(PROGRAMS_END_TIMEOUT, renews=(Stage.SENDING,)),  # `_stop_deadline` extends the limit
+    Stage.RETURNING: Rule(JOBS_TIMEOUT, renews=(Stage.SENDING,)),
     Stage.SENDING: Rule(LEAVE_FLUSH_TIMEOUT),
     Stage.WRITING: Rule(WRITE_TIMEOUT),
     Stage.CATCHING_UP: Rule(CATCH_UP_TIMEOUT),
@@ -44,7 +53,7 @@ RULES: Final[Mapping[Stage, Rule]] = {
 
 _BEFORE_ON_LEAVING: Final = (Stage.TRANSFERRING, Stage.PREPARING, Stage.WORKING)
 _FOR_FINAL_MESSAGES: Final = (Stage.STOPPING, Stage.SENDING)
-_LAST: Final = (Stage.WRITING, Stage.CATCHING_UP)
+_AFTER_ON_LEAVING: Final = (Stage.STOPPING, Stage.RETURNING, Stage.SENDING, Stage.WRITING, Stage.CATCHING_UP)
 
 _NOTICES: Final[Mapping[Reason, str]] = {
     Reason.ACTION: "Shutdown waits for a running action of {}",
@@ -76,7 +85,8 @@ class Exit:
         if self._stage is None and not self._late_stages:
             has_final_messages = self._executive.prepare_leave(now)
             self._early_stages = [stage for stage in self._early_stages if stage is Stage.TRANSFERRING]
-            self._late_stages = (*_FOR_FINAL_MESSAGES, *_LAST) if has_final_messages else _LAST
+            skipped = () if has_final_messages else _FOR_FINAL_MESSAGES
+            self._late_stages = [stage for stage in _AFTER_ON_LEAVING if stage not in skipped]
             for stage in _FOR_FINAL_MESSAGES:
                 self._deadlines[stage] = now + self._limit(stage)
 

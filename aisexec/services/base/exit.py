@@ -25,6 +25,8 @@ class Stage(Enum):
     """The exit would interrupt an action, or leave a primary without a successor."""
     STOPPING = auto()
     """The services, lock holders and hooks stop, and so do the members' services if they lose quorum."""
+    RETURNING = auto()
+    """The work queues take no more jobs from clients, answer the puts in flight, and return the held jobs."""
     SENDING = auto()
     """The last messages wait for the token."""
     WRITING = auto()
@@ -52,6 +54,7 @@ class Reason(Enum):
     LOCKS = "the release of the local locks"
     HOOKS = "the hooks"
     ALERTS = "the alerts in flight"
+    JOBS = "the last puts, and the return of the local workers' jobs"
     TOKEN = "the token"
     JOURNAL = "the journal"
     MESSAGES = "undelivered messages"

@@ -44,6 +44,7 @@ from aisexec_tools.sim.cluster.shutdowns import SHUTDOWNS, watch_fences
 from aisexec_tools.sim.cluster.snapshot import take_snapshot
 from aisexec_tools.sim.cluster.world import World
 from aisexec_tools.sim.services.amf.invariants import BROKEN, broken_invariants
+from aisexec_tools.sim.services.msg.one_worker import RETURNING
 from aisexec_tools.sim.services.registry import SERVICES, multicast_of
 
 GROUP_SIMULATION = b"sim"
@@ -339,6 +340,13 @@ class WatchedExecutive(Executive):
     def prepare_leave(self, now: float) -> bool:
         """Prepare to leave, and also wait if the plan makes this node's services slow to stop."""
         return super().prepare_leave(now) or self.node.programs_stopping
+
+    def advance_exit(self, stage: Stage, now: float) -> None:
+        """Record the time from which the node's workers hold no jobs."""
+        if stage is Stage.RETURNING and "msg" in self.node.world.services:
+            record = Snapshot(0.0, self.node.incarnation, RETURNING, "exit", self._installed, None)
+            self.emit(Event(Notebook.id, (record,)))  # type: ignore[arg-type]
+        super().advance_exit(stage, now)
 
     def exit_waits(self, stage: Stage) -> list[ExitWait]:
         waits = super().exit_waits(stage)

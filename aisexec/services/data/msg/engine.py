@@ -185,12 +185,19 @@ class Msg(Service):
             yield Replicas("queues", self.context.members_with(SERVICE) - receivers, receivers)
             yield from self._times.replicas()
 
+    def advance_exit(self, stage: Stage) -> None:
+        if stage is Stage.RETURNING:
+            self._work_calls.workers.close()
+
     def exit_waits(self, stage: Stage) -> Iterator[ExitWait]:
         is_writing_times = self._persistence is not None and self._persistence.time_keeper.is_checking
         if stage is Stage.PREPARING and is_writing_times:
             yield ExitWait(Reason.JOB_TIMES)
+        if stage is Stage.RETURNING and self.work.has_quorum and self._work_calls.has_unfinished:
+            yield ExitWait(Reason.JOBS)
 
     def on_leaving(self) -> bool:
+        self._work_calls.workers.on_leaving()
         if self._persistence is not None:
             self._persistence.time_keeper.on_leaving()
         return False

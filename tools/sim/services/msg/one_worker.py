@@ -1,7 +1,8 @@
 """Checker: no two workers hold one job while both have quorum.
 
 A hold ends with the worker's ack or nack, its exit or that of its node, or its timeout, which the worker can
-extend. It also ends when a ring that may have quorum runs without the worker's node.
+extend. It also ends when a ring that may have quorum runs without the worker's node, and when a stopping
+daemon has stopped its services.
 """
 
 from __future__ import annotations
@@ -10,11 +11,15 @@ from collections import defaultdict
 from itertools import chain, combinations
 from math import inf
 
+from aisexec_tools.sim.checkers.calls import snapshots_of
 from aisexec_tools.sim.checkers.index import Tenure, index
 from aisexec_tools.sim.cluster.history import History, Violation
 from aisexec_tools.sim.services.msg.deliveries import Delivery, deliveries
 
 PROPERTY = "one worker"
+
+RETURNING = "returning jobs"
+"""The name of the records that show a daemon in that stage of its exit."""
 
 EARLY = 0.9
 """Factor by which a timeout may end early, to allow for fast node clocks."""
@@ -43,6 +48,7 @@ def _held_until(history: History, one: Delivery) -> float:
         and tenure.left_at >= one.asked_at
         and may_grant_jobs(history, tenure)
     )
+    returning = snapshots_of(history, RETURNING, "exit")
     since, seconds = (0.0, 0.0) if one.extended is None else one.extended.content[:2]
     timeout: float = max(one.asked_at + EARLY * one.ack_timeout, since + EARLY * seconds)
     return min(
@@ -51,6 +57,7 @@ def _held_until(history: History, one: Delivery) -> float:
         inf if program.ended is None else program.ended.at,
         indexed.until(program.incarnation),
         *excluded,
+        *(mark.at for mark in returning if mark.incarnation == program.incarnation),
     )
 
 

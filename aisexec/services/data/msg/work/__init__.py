@@ -60,9 +60,9 @@ long it still waits, and all nodes count that time from the merge. The times of 
 instead (../delay_transfer.py).
 
 A delivery fails when the worker exits, drops the job or exceeds a time limit, or if its daemon or node
-stops. After the first such failure, the job keeps its place. From its second failed delivery on, a job waits
-for the worker's `backoff`, and then behind the other jobs. After a stop of all nodes, the `backoff` is that
-of the worker that would get the job next. <!-- promise: jobs-failed-move -->
+fails. After the first such failure, the job keeps its place. From its second failed delivery on, a job waits
+for the worker's `backoff`, and then behind the other jobs. After a failure of all nodes, the `backoff` is
+that of the worker that would get the job next. <!-- promise: jobs-failed-move -->
 
 In a durable queue, each node starts to write an `ack` within 10 ms if its disk is free. A daemon that stops
 cleanly writes each `ack` at once, and waits up to a second until its disk has them all.

@@ -69,7 +69,8 @@ class Holds:
     ) -> None:
         """`changed` is called with each queue whose jobs have changed.
 
-        `acknowledged` is called instead after an `ack` or a Begin, which can wait for the next commit.
+        `acknowledged` is called instead after an `ack`, a Begin or its undoing. These can wait for the next
+        commit, and a stopping daemon waits for that.
         """
         self._table = table
         self._changed = changed
@@ -209,10 +210,9 @@ class Holds:
                 line.cursor = min(line.cursor, hold.position)
         if dead is not None and buried:
             self._changed(dead)  # first, so that a power cut between the two writes loses no job
-        if queue is not None and ended and outcome is WorkOutcome.DONE:
-            self._acknowledged(queue)
-        elif queue is not None and ended and is_changed:
-            self._changed(queue)
+        if queue is not None and ended and is_changed:
+            can_wait = outcome is WorkOutcome.DONE or outcome is WorkOutcome.UNSEEN
+            (self._acknowledged if can_wait else self._changed)(queue)
         self._prune(worker.name)
         return len(jobs) - ended
 

@@ -70,6 +70,11 @@ class WorkRequests:
         """True if a local client waits for the result of an operation. A wait for jobs does not count."""
         return bool(self._pending) or self.workers.has_unsettled
 
+    @property
+    def has_unfinished(self) -> bool:
+        """True if the daemon's exit would leave a put in doubt, or could fail a delivery."""
+        return self.has_unanswered or any(session.has_asked for session in self.workers.sessions.values())
+
     def handlers(self) -> Mapping[int, Request]:
         def handle(method: Callable[[int, bytes], None]) -> Callable[[Client, bytes], None]:
             return with_client_state(self._context, int, method)
@@ -135,7 +140,7 @@ class WorkRequests:
                 self._calls.waits.note_refusal()
             return CsError.TRY_AGAIN
         is_busy = self._in_flight >= MSG_IN_FLIGHT_MAX or self._outbox.full
-        return CsError.TRY_AGAIN if is_busy else CsError.OK
+        return CsError.TRY_AGAIN if is_busy or self.workers.is_closed else CsError.OK
 
     def _begin(self, client: int, call: int, *, serials: int) -> int:
         """Reserve consecutive serial numbers for a call's operation, and return the first."""
@@ -183,6 +188,9 @@ class WorkRequests:
             return CsError.OK
         if request is WorkRequest.UNCOUNT:
             self.workers.uncount(session, unpack_tags(body))
+            return CsError.OK
+        if request is WorkRequest.RETURN:
+            self.workers.return_skipped(session, unpack_tags(body))
             return CsError.OK
         if request is WorkRequest.REQUEUE:
             return self._requeue(session, call, body, number)

@@ -11,6 +11,10 @@ during one. It is too high if a node reserved the job and then failed.
 
 A `get` that times out or is interrupted during a membership change may still fetch a job. That job waits for
 the worker's next `get`, or returns to the queue within 30 seconds, without counting as a delivery.
+
+A daemon that is asked to stop serves its workers until its services have stopped, because these may be the
+workers. It then closes: it refuses puts, which the library repeats with the next daemon, and returns all jobs
+uncounted. It needs quorum for that. The workers get no LOST notice, because they lose their connections.
 """
 
 from __future__ import annotations
@@ -158,6 +162,10 @@ class Workers:
         self._begins = Begins(context, replica, self.sessions)
         self.delivered = 0
         """Counts the jobs that local workers have been given."""
+        self._stop_tag = 0
+        """The deliveries with lower tags began before the daemon began to stop. It is 0 until then."""
+        self.is_closed = False
+        """True once the stopping daemon has taken all jobs from its workers. They get no further ones."""
 
     @property
     def has_unsettled(self) -> bool:
@@ -180,7 +188,13 @@ class Workers:
         if session.has_asked and not session.cancels:
             self._replica.submit(Want(session.worker, 0))
         self._give_back(session)
-        self._settle(session.worker, WorkOutcome.ABANDONED, [job[:2] for job in session.jobs.values()])
+        # A stopping daemon also stops the workers that are its services.
+        self._end_all(session, WorkOutcome.UNSEEN if self._stop_tag else WorkOutcome.ABANDONED)
+
+    def _end_all(self, session: Session, outcome: WorkOutcome) -> None:
+        jobs = [job[:2] for job in session.jobs.values()]
+        session.jobs.clear()
+        self._settle(session.worker, outcome, jobs)
 
     def want(self, session: Session, call: int) -> None:
         session.want_call = call
@@ -200,7 +214,7 @@ class Workers:
 
     def _begin_asking(self, session: Session) -> int:
         """Return the number of jobs that the caller must ask for, or 0 if it may not ask now."""
-        if session.has_asked or not self._replica.is_available:
+        if session.has_asked or self.is_closed or not self._replica.is_available:
             return 0
         room = _room(session)
         session.has_asked = room > 0
@@ -212,6 +226,12 @@ class Workers:
         for tag in tags:
             if tag in session.jobs and len(session.uncounted) < UNCOUNTED_MAX:
                 session.uncounted.add(tag)
+        self._ask(session)
+
+    def return_skipped(self, session: Session, tags: Sequence[int]) -> None:
+        """Fail deliveries that may still be running, and so must not make their jobs dead letters."""
+        jobs = [job[:2] for tag in tags if (job := session.jobs.pop(tag, None)) is not None]
+        self._settle(session.worker._replace(max_deliveries=0, dead_letter=b""), WorkOutcome.ABANDONED, jobs)
         self._ask(session)
 
     def cancel(self, session: Session, call: int) -> None:
@@ -238,6 +258,8 @@ class Workers:
         self.cancel(session, 0)
 
     def _answer_cancel(self, session: Session, call: int) -> None:
+        if self.is_closed:
+            return  # the answer would mean that the queue is empty, so the client waits for the exit instead
         error = CsError.TRY_AGAIN if self._replica.is_blocked(session.worker.name) else CsError.OK
         notify(self._context, session.client, WorkNotice.RESULT, call=call, error=error)
 
@@ -245,6 +267,8 @@ class Workers:
         self, session: Session, call: int, outcome: WorkOutcome, tags: Sequence[int], delay: int = 0
     ) -> None:
         """End the deliveries with these tags, and answer the call when that has been applied."""
+        if self._stop_tag and outcome in (WorkOutcome.REJECTED, WorkOutcome.ABANDONED):
+            self._excuse(session, tags)
         jobs = [job[:2] for tag in tags if (job := session.jobs.pop(tag, None)) is not None]
         if not jobs:
             notify(self._context, session.client, WorkNotice.RESULT, call=call, number=len(tags))
@@ -295,6 +319,28 @@ class Workers:
         for session in self.sessions.values():
             self._ask(session)
         self._begins.resume()
+
+    # The daemon's exit.
+
+    def on_leaving(self) -> None:
+        self._stop_tag = next(self._numbers)
+
+    def _excuse(self, session: Session, tags: Sequence[int]) -> None:
+        """Do not count the failures that the stop may have caused, for example by taking a lock away."""
+        for tag in session.jobs.keys() & tags:
+            if tag < self._stop_tag:
+                job = session.jobs[tag]
+                session.jobs[tag] = job._replace(deliveries=job.deliveries - 1)
+
+    def close(self) -> None:
+        """Withdraw the workers' requests, and return their jobs uncounted. A second call has no effect."""
+        if self.is_closed:
+            return
+        self.is_closed = True
+        for session in self.sessions.values():
+            self.cancel(session, 0)
+            self._give_back(session)
+            self._end_all(session, WorkOutcome.UNSEEN)
 
     # Early requests, which save a worker in a loop one of its two waits for the ring.
 
@@ -369,7 +415,7 @@ class Workers:
 
     def on_granted(self, worker: Worker, jobs: Sequence[bytes]) -> None:
         session = self._by_worker.get(worker.key)
-        if session is None:
+        if session is None or self.is_closed:
             self._settle(worker, WorkOutcome.UNSEEN, [(job[IDENT], 0) for job in jobs])
             return
         session.has_asked = bool(session.cancels)
