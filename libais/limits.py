@@ -29,6 +29,13 @@ IDLE_LOCK_NAMES_MAX: Final = 128
 # At that limit, a handle closes this many with one request.
 LOCK_NAMES_CLOSED_AT_ONCE: Final = 16
 
+# With prefetch=1, a job returns to its queue once its worker has waited this long for further jobs.
+# The time doubles with each delivery.
+JOB_RETURN_WAIT: Final = 300.0
+# The first and the longest delay of a failed job, unless the program chooses a `backoff`.
+BACKOFF_DEFAULT: Final = 1.0
+MAX_BACKOFF_DEFAULT: Final = 60.0
+
 # The calls of finalizers that wait for the library's thread.
 POSTPONED_CALLS_MAX: Final = 100_000
 

@@ -4,31 +4,31 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import itertools
 import math
 import operator
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterable, Iterator, Mapping
-from typing import Any, Final, TypedDict, TypeVar
+from typing import Any, TypeAlias, TypedDict, TypeVar
 
 from aisexec_ipc._cleanup import Finally, contextmanager
 from aisexec_ipc.deadline import CHECK_INTERVAL
-from aisexec_ipc.layout import Buffer
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from libais import msg
 from libais._common.changes import arun_change, run_change, with_callers_locks
 from libais._common.finalizers import postponable_ack, postponable_write
 from libais._common.process_bound import ProcessBound
 from libais._common.sa_types import Name
+from libais.connection.serving import Server, Stop
 from libais.connection.session import DISCONNECTED, DISCONNECTION, Link, Loss, Session, in_python_terms
 from libais.connection.streams import Stream
-from libais.errors import FORKED, CsException
+from libais.errors import FORKED, CsException, TooBigError, with_builtin
 from libais.limits import ANSWER_MARGIN
 from libais.msg._backoff import Delay
-
-JOBS_AT_ONCE: Final = 1000
-"""`put_many` sends this many jobs within one timeout.  After a restart of the daemon, it repeats no more."""
+from libais.msg._job import Settling
+from libais.msg._types import Data
+from libais.msg._work_calls import batches
 
 T = TypeVar("T")
+QueueLink: TypeAlias = Link[msg.Handle, msg.WorkQueue]
 
 
 class QueueOptions(TypedDict, total=False):
@@ -50,9 +50,10 @@ class _QueueHandle(msg.Handle):
     _message_size = MESSAGE_SIZE_MIN
 
 
-class Job(ProcessBound):
+class Job(Settling, ProcessBound):
     """A job that a worker holds.  It stays in its queue until `ack` is called.
 
+    `with job:` calls `ack` at its end, or `nack` after an exception, unless the block has called either.
     If the program drops this object first, the delivery fails.  Keeping only its `data` is not enough.
     """
 
@@ -69,6 +70,14 @@ class Job(ProcessBound):
     def _parent(self) -> object:
         return self._queue
 
+    def _begin_block(self) -> None:
+        if self._job._queue._connection.is_broken:
+            raise self._queue._lost("beginning", [self])
+        self._job._begin_block()
+
+    def _end_block(self) -> bool:
+        return self._job._end_block()
+
     @postponable_ack
     def ack(self, *, timeout: float | None = None) -> None:
         """Remove the job, because it is done.  Raises JobLostError if this worker no longer holds it."""
@@ -84,7 +93,7 @@ class Job(ProcessBound):
     def nack(self, *, delay: Delay | None = None, timeout: float | None = None) -> None:
         """Return the job to its queue, or move it to the dead-letter queue.  Raises JobLostError.
 
-        delay: seconds before the job returns.  None means the queue's `backoff`, if it has one.
+        delay: seconds before the job returns.  None means the queue's `backoff`.
         """
         self._queue.nack_many([self], delay=delay, timeout=timeout)
 
@@ -133,22 +142,14 @@ class Job(ProcessBound):
 class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
     """A queue of jobs with at-least-once delivery.  For its guarantees, see `libais.msg.WorkQueue`.
 
-    A `put` during which the daemon exits is repeated, so its job may be queued twice.
+    A `put` during which the daemon crashes is repeated, so its job may be queued twice.
     """
 
     def __init__(
         self, session: Session, name: str, options: Mapping[str, Any], timeout: float | None
     ) -> None:
-        link: Link[msg.Handle, msg.WorkQueue] = Link(
-            session,
-            _QueueHandle,
-            functools.partial(_declare, name, options),
-            functools.partial(_losses, name),  # the link must not keep this object alive
-            ANSWER_MARGIN,
-        )
-        link.is_object_broken = operator.attrgetter("_connection.is_broken")
-        link.is_busy = msg.WorkQueue._has_unsettled
-        super().__init__("queue", name, link, timeout)
+        super().__init__("queue", name, _new_link(session, name, options), timeout)
+        self._options = options
         self._sending = f"sending to {self._what}"
         self._receiving = f"receiving from {self._what}"
 
@@ -159,10 +160,11 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
     # --- senders -------------------------------------------------------------------------------
 
     @postponable_write
-    def put(self, data: Buffer, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
+    def put(self, data: Data, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """Append a job, after `delay` seconds.  Raises QueueFullError if the queue stays full.
 
-        The call does not wait for the delay, which may be a timedelta.  A negative delay counts as none.
+        Text is encoded as UTF-8.  The call does not wait for the delay, which may be a timedelta.  A negative
+        delay counts as none.
         """
 
         def send(queue: msg.WorkQueue, left: float | None) -> None:
@@ -172,13 +174,13 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
         run_change(self._sending, call)
 
     @postponable_write
-    def put_many(self, items: Iterable[Buffer], *, delay: Delay = 0.0, timeout: float | None = None) -> None:
+    def put_many(self, items: Iterable[Data], *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """Append jobs in order.  If the call fails, the first ones may have been queued."""
-        for jobs in _batches(items):
+        for jobs in self._batches(items):
             self._put(jobs, delay, timeout)
 
     @with_callers_locks
-    async def aput(self, data: Buffer, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
+    async def aput(self, data: Data, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """The asyncio form of `put`."""
         await self._aadd(
             self._sending,
@@ -188,23 +190,30 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
 
     @with_callers_locks
     async def aput_many(
-        self, items: Iterable[Buffer], *, delay: Delay = 0.0, timeout: float | None = None
+        self, items: Iterable[Data], *, delay: Delay = 0.0, timeout: float | None = None
     ) -> None:
         """The asyncio form of `put_many`."""
-        for jobs in _batches(items):
+        for jobs in self._batches(items):
             await self._aput(jobs, delay, timeout)
 
-    def _put(self, jobs: list[Buffer], delay: Delay, timeout: float | None) -> None:
+    def _batches(self, items: Iterable[Data]) -> Iterator[list[bytes]]:
+        """Yield one request's jobs at a time, so that a restart of the daemon repeats no answered request."""
+        try:
+            yield from batches(items, self._sending)
+        except TooBigError as error:
+            raise with_builtin(error) from None
+
+    def _put(self, jobs: list[bytes], delay: Delay, timeout: float | None) -> None:
         self._add(
             self._sending,
-            lambda queue, left: queue.put_many(jobs, delay=delay, timeout=_or_forever(left)),
+            lambda queue, left: queue._run(queue._put(jobs, delay, _or_forever(left))),
             self._seconds(timeout),
         )
 
-    async def _aput(self, jobs: list[Buffer], delay: Delay, timeout: float | None) -> None:
+    async def _aput(self, jobs: list[bytes], delay: Delay, timeout: float | None) -> None:
         await self._aadd(
             self._sending,
-            lambda queue, left: queue.aput_many(jobs, delay=delay, timeout=_or_forever(left)),
+            lambda queue, left: queue._arun(queue._put(jobs, delay, _or_forever(left))),
             self._seconds(timeout),
         )
 
@@ -258,10 +267,13 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
 
         After `timeout` seconds, it raises TimeoutError, or ConnectionError if the daemon is not running.
         """
+        return self._get(self._link, timeout)
+
+    def _get(self, link: QueueLink, timeout: float | None) -> Job:
         taken: list[msg.Job] = []
         try:
             take = functools.partial(msg.WorkQueue._take, taken=taken)
-            return Job(self, self._link.wait_directly(self._receiving, take, timeout))
+            return Job(self, link.wait_directly(self._receiving, take, timeout))
         except BaseException:
             if taken:
                 taken[0]._queue._give_back(taken)
@@ -269,7 +281,36 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
 
     async def aget(self, timeout: float | None = None) -> Job:
         """The asyncio form of `get`.  If it is cancelled, its job returns to the queue uncounted."""
-        return Job(self, await self._link.await_action(self._receiving, msg.WorkQueue.aget, timeout))
+        return await self._aget(self._link, timeout)
+
+    async def _aget(self, link: QueueLink, timeout: float | None) -> Job:
+        return Job(self, await link.await_action(self._receiving, msg.WorkQueue.aget, timeout))
+
+    def serve(self, handler: Callable[[Job], object], threads: int = 1, stop: Stop | None = None) -> None:
+        """Call `handler(job)` inside `with job:` for each job, until `stop` is set or the queue is closed.
+
+        threads: the number of jobs that run at once, whatever `prefetch` is.  The caller's thread is one.
+        stop: a `threading.Event`.  No job begins once it is set, and the running ones finish.
+        The handler's exceptions are logged.  The call continues through restarts of the daemon and losses of
+        quorum.  It raises LockLostError only for a lock that its caller held before the call.
+        """
+        Server(self, handler, threads, stop).run()
+
+    async def aserve(
+        self, handler: Callable[[Job], object], threads: int = 1, stop: Stop | None = None
+    ) -> None:
+        """The asyncio form of `serve`.  It awaits the handler in `threads` tasks.
+
+        `stop` may be an `asyncio.Event`.  A cancellation also cancels the handlers, and rejects their jobs.
+        """
+        await Server(self, handler, threads, stop).arun()
+
+    def _link_for(self, threads: int) -> QueueLink:
+        """Return another link to the queue, whose `prefetch` suffices for that many threads."""
+        if self.prefetched and (queue := self._link.current()) is not None:
+            queue._give_back([])  # the new link could not get these jobs
+        prefetch = max(self._options.get("prefetch", 1), threads)
+        return _new_link(self._link.session, self.name, {**self._options, "prefetch": prefetch})
 
     @property
     def prefetched(self) -> int:
@@ -335,6 +376,14 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
         return in_python_terms(msg.JobLostError("", advice=f"{cause}; another worker may get it"), what)
 
 
+def _new_link(session: Session, name: str, options: Mapping[str, Any]) -> QueueLink:
+    declare = functools.partial(_declare, name, options)
+    link: QueueLink = Link(session, _QueueHandle, declare, functools.partial(_losses, name), ANSWER_MARGIN)
+    link.is_object_broken = operator.attrgetter("_connection.is_broken")
+    link.is_busy = msg.WorkQueue._has_unsettled
+    return link
+
+
 def _declare(name: str, options: Mapping[str, Any], handle: msg.Handle) -> msg.WorkQueue:
     queue = handle.work_queue(name, timeout=math.inf, **options)
     queue._channel.longest_block = CHECK_INTERVAL
@@ -349,9 +398,3 @@ def _losses(name: str, queue: msg.WorkQueue) -> list[Loss]:
 
 def _or_forever(seconds: float | None) -> float:
     return math.inf if seconds is None else seconds
-
-
-def _batches(items: Iterable[Buffer]) -> Iterator[list[Buffer]]:
-    rest = iter(items)
-    while jobs := list(itertools.islice(rest, JOBS_AT_ONCE)):
-        yield jobs

@@ -25,7 +25,7 @@ from itertools import groupby
 from typing import Final, NamedTuple, TypeVar
 
 from aisexec_ipc._cleanup import contextmanager
-from aisexec_ipc.layout import Buffer, Layout
+from aisexec_ipc.layout import Layout
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import (
     ANY_NUMBER,
@@ -80,7 +80,6 @@ from aisexec_ipc.layouts.sa import name_of
 from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_ipc.waiting import Waiter
 from libais._common import set_public_module, timeouts
-from libais._common.buffers import as_bytes
 from libais._common.changes import change
 from libais._common.finalizers import postponable_ending, postponable_write
 from libais._common.listings import Listings
@@ -97,7 +96,7 @@ from libais.errors import (
     NotExistError,
     TimedOutError,
 )
-from libais.msg._backoff import to_backoff
+from libais.msg._backoff import DEFAULT_BACKOFF, to_backoff
 from libais.msg._job import Job
 from libais.msg._queue import PAYLOAD_SIZE_OFFSETS, Queue, received, wait_for
 from libais.msg._types import (
@@ -106,6 +105,7 @@ from libais.msg._types import (
     RETENTION,
     Area,
     CancelledError,
+    Data,
     EmptyError,
     Group,
     GroupView,
@@ -114,6 +114,7 @@ from libais.msg._types import (
     Message,
     MessageId,
     Status,
+    as_data,
     message_head,
     to_message,
     to_notifications,
@@ -209,7 +210,7 @@ class Handle(WaitingHandle[Event]):
     def send(
         self,
         destination: Name,
-        data: Buffer = b"",
+        data: Data = b"",
         *,
         priority: int = NORMAL,
         type: int = 0,
@@ -219,14 +220,14 @@ class Handle(WaitingHandle[Event]):
         """Send a message to a queue or a queue group (saMsgMessageSend).
 
         When the call returns, the message is queued on all nodes.
-        data: at most 1,000,000 bytes.
+        data: at most 1,000,000 bytes.  Text is encoded as UTF-8.
         priority: 0 (delivered first) to 3 (delivered last).
         type, version, sender: values that are passed on to the reader.
         Raises NotExistError, QueueFullError, TooBigError, and QueueNotAvailableError for an empty group.
         Raises NoQuorumError if nothing was sent, and TimedOutError if the message may still arrive.
         """
         what = f"saMsgMessageSend to {encode(destination)!r}"
-        name, data = encode(sender), as_bytes(data, what)
+        name, data = encode(sender), as_data(data, what)
         head = message_head(what, data, priority, type, version, name)
         try:
             self._request(what, (_send_request(what, MsgRequest.SEND, destination, head), name, data))
@@ -237,7 +238,7 @@ class Handle(WaitingHandle[Event]):
     def ask(
         self,
         destination: Name,
-        data: Buffer = b"",
+        data: Data = b"",
         timeout: float | None = None,
         *,
         priority: int = NORMAL,
@@ -251,7 +252,7 @@ class Handle(WaitingHandle[Event]):
         Raises EmptyError on timeout, and the errors of `send`.
         """
         what = f"saMsgMessageSendReceive to {encode(destination)!r}"
-        name, data = encode(sender), as_bytes(data, what)
+        name, data = encode(sender), as_data(data, what)
         head = message_head(what, data, priority, type, version, name)
         request = _send_request(what, MsgRequest.SEND_RECEIVE, destination, head, to_time(timeout))
         try:
@@ -262,9 +263,9 @@ class Handle(WaitingHandle[Event]):
             raise _no_such_queue(what, destination) from None
         return received(what, answer, self._reply)
 
-    def _reply(self, sender_id: int, data: Buffer, type: int, version: int, sender: Name) -> bool:
+    def _reply(self, sender_id: int, data: Data, type: int, version: int, sender: Name) -> bool:
         what = "saMsgMessageReply"
-        name, data = encode(sender), as_bytes(data, what)
+        name, data = encode(sender), as_data(data, what)
         head = message_head(what, data, 0, type, version, name)
         size = MSG_REPLY_REQUEST.size + len(name) + head.data_size
         request = MsgReplyRequest(MsgRequest.REPLY, size, 0, sender_id, 0, head)
@@ -351,7 +352,7 @@ class Handle(WaitingHandle[Event]):
         max_deliveries: int | None = None,
         dead_letter: Name | None = None,
         prefetch: int = 1,
-        backoff: float | None = None,
+        backoff: float | None = DEFAULT_BACKOFF,
         max_backoff: float = 3600.0,
         timeout: float | None = None,
     ) -> WorkQueue:
@@ -367,6 +368,7 @@ class Handle(WaitingHandle[Event]):
         prefetch: the most unacknowledged jobs that the worker has at a time.
         backoff: seconds for which `nack` delays a job after its first delivery.  Each further delivery
         doubles the delay, up to `max_backoff`.  From the second delivery on, any failure gets this delay.
+        By default, the delays double from 1 up to at most 60 seconds.  None and 0 turn them off.
         Raises NoQuorumError, or ExistError if an ordinary queue has this name.
         """
         request = open_request(
@@ -388,7 +390,7 @@ class Handle(WaitingHandle[Event]):
         max_deliveries: int | None = None,
         dead_letter: Name | None = None,
         prefetch: int = 1,
-        backoff: float | None = None,
+        backoff: float | None = DEFAULT_BACKOFF,
         max_backoff: float = 3600.0,
         timeout: float | None = None,
     ) -> WorkQueue:
@@ -625,5 +627,5 @@ def _send_request(
     return MSG_SEND_REQUEST.struct.pack(request, size, 0, timeout, ANY_SIZE, 0, *message, *place)
 
 
-def _no_reply(data: Buffer, type: int, version: int, sender: Name) -> bool:
+def _no_reply(data: Data, type: int, version: int, sender: Name) -> bool:
     return False

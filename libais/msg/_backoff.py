@@ -7,6 +7,7 @@ from datetime import timedelta
 from typing import Final, NamedTuple, TypeAlias
 
 from aisexec_ipc.layouts.msg_work import DELAY_MAX, backoff_after, is_backoff
+from libais import limits
 from libais.errors import InvalidParamError
 
 Delay: TypeAlias = float | timedelta
@@ -14,6 +15,14 @@ Delay: TypeAlias = float | timedelta
 
 LONGEST: Final = DELAY_MAX // 1000
 """The longest delay in seconds."""
+
+
+class _DefaultBackoff(float):
+    """A number of seconds that can be told from an equal one that the program has chosen."""
+
+
+DEFAULT_BACKOFF: Final[float] = _DefaultBackoff(limits.BACKOFF_DEFAULT)
+"""The default of `backoff`.  Unlike a chosen one, it doubles only up to MAX_BACKOFF_DEFAULT."""
 
 
 class Backoff(NamedTuple):
@@ -29,10 +38,13 @@ class Backoff(NamedTuple):
 
 def to_backoff(first: float | None, longest: float) -> Backoff | None:
     """Validate the options `backoff` and `max_backoff`.  Raises InvalidParamError."""
-    if first is None:
+    if isinstance(first, _DefaultBackoff):
+        longest = min(longest, limits.MAX_BACKOFF_DEFAULT)
+        first = min(limits.BACKOFF_DEFAULT, longest)
+    if first is None or first == 0:
         return None
     if not is_backoff(first, longest):
-        advice = f"backoff must be positive and at most max_backoff, which must be at most {LONGEST} seconds"
+        advice = f"backoff must be between 0 and max_backoff, which must be at most {LONGEST} seconds"
         raise InvalidParamError(f"backoff={first}, max_backoff={longest}", advice=advice)
     return Backoff(first, longest)
 

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Generator
+from types import GeneratorType
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from aisexec_ipc._cleanup import Finally, complete
 from aisexec_ipc._collector import refuse_if_interrupting
-from aisexec_ipc.connection import Connection
+from aisexec_ipc.connection import Connection, IpcError
 from aisexec_ipc.deadline import current
 from libais._common.gate import Gate
 from libais.msg._tasks import WaitingTasks, resume
@@ -104,27 +105,42 @@ class Channel:
             wait = next(steps)
         return wait
 
+    def _finish_if_answered(self, steps: Steps[T], wait: Wait | None) -> None:
+        """After a failure of the connection, raise StopIteration if the operation's answer came before it.
+
+        The daemon can exit, and another thread close the connection, before the caller runs again.  The
+        caller would then repeat a put that has succeeded.
+        """
+        with self.lock:
+            is_suspended = isinstance(steps, GeneratorType) and steps.gi_suspended
+            if is_suspended and wait is not None and not wait.is_shared and wait.is_over():
+                next(steps)
+
     def run(self, steps: Steps[T]) -> T:
         """Run an operation, and block while it waits.  Raises OSError if the connection fails."""
         refuse_if_interrupting()
         wait = None
         try:
             with Finally(self._end, steps):
-                while True:
-                    with self.lock:
+                try:
+                    while True:
+                        with self.lock:
+                            if self._poller is steps:
+                                self._stop_polling()
+                            wait = self._step(steps, wait, None)
+                            if self._poller is None:
+                                self._poller = steps
+                            else:
+                                gate = Gate(self.connection.waiter.lock())
+                                self._sleepers.add(gate.wake)
+                        pause = min(wait.left, self.longest_block)
                         if self._poller is steps:
-                            self._stop_polling()
-                        wait = self._step(steps, wait, None)
-                        if self._poller is None:
-                            self._poller = steps
+                            self.connection.wait_event(pause)
                         else:
-                            gate = Gate(self.connection.waiter.lock())
-                            self._sleepers.add(gate.wake)
-                    pause = min(wait.left, self.longest_block)
-                    if self._poller is steps:
-                        self.connection.wait_event(pause)
-                    else:
-                        gate.wait(pause)
+                            gate.wait(pause)
+                except IpcError:
+                    self._finish_if_answered(steps, wait)
+                    raise
         except StopIteration as end:
             result: T = end.value
             return result
@@ -136,19 +152,23 @@ class Channel:
         loop = asyncio.get_running_loop()
         wait: Wait | None = None
         try:
-            while True:
-                woken, earlier = loop.create_future(), wait
-                with self.connection.pinned() as descriptor, Finally(self._forget, loop, woken):
-                    with self.lock:
-                        wait = self._step(steps, wait, loop if loop in self._tasks else None)
-                        if earlier is not None and self._has_unread():
-                            continue
-                        pause = wait.left
-                        if loop not in self._tasks:
-                            self._tasks[loop] = WaitingTasks(self, loop)
-                        self._tasks[loop].add(woken, wait, descriptor)
-                    with Finally(loop.call_later(pause, resume, woken).cancel):
-                        await woken
+            try:
+                while True:
+                    woken, earlier = loop.create_future(), wait
+                    with self.connection.pinned() as descriptor, Finally(self._forget, loop, woken):
+                        with self.lock:
+                            wait = self._step(steps, wait, loop if loop in self._tasks else None)
+                            if earlier is not None and self._has_unread():
+                                continue
+                            pause = wait.left
+                            if loop not in self._tasks:
+                                self._tasks[loop] = WaitingTasks(self, loop)
+                            self._tasks[loop].add(woken, wait, descriptor)
+                        with Finally(loop.call_later(pause, resume, woken).cancel):
+                            await woken
+            except IpcError:
+                self._finish_if_answered(steps, wait)
+                raise
         except StopIteration as end:
             result: T = end.value
             return result

@@ -11,7 +11,9 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from aisexec_ipc._anchor import Anchor
+from aisexec_ipc.layouts.msg_work import backoff_after
 from aisexec_ipc.waiting import GeventWaiter, Waiter
+from libais import limits
 
 STALL_TIME: Final = 30.0
 """Seconds for which a worker waits for its own jobs, before the oldest stops counting towards `prefetch`."""
@@ -57,6 +59,21 @@ class HeldJob(weakref.ref[Anchor]):
     """False once the job no longer counts towards `prefetch`."""
     has_limit: bool | None = None
     """Whether the job times out outside `keep`.  None leaves that to the queue's `ack_timeout`."""
+    deliveries = 1
+    waited = 0.0
+    """The seconds for which the owner has waited for further jobs, with no sign that this one runs."""
+    noted_at = -math.inf
+    """The time up to which `waited` is complete."""
+
+    def belongs_to(self, caller: Owner) -> bool:
+        """Any caller inherits the jobs of an ended owner, such as the task of an `asyncio.wait_for`."""
+        return self.owner is caller or _has_ended(self.owner)
+
+    def add_wait(self, began: float, now: float) -> float:
+        """Count a wait of the owner.  Return the time at which the job is overdue if that wait continues."""
+        self.waited += now - max(began, self.noted_at)
+        self.noted_at = now
+        return now + backoff_after(limits.JOB_RETURN_WAIT, math.inf, self.deliveries) - self.waited
 
 
 class Collections:
@@ -84,6 +101,13 @@ class HeldJobs(dict[int, HeldJob]):
         for tag in tags:
             self.pop(tag, None)
 
+    def restart_waits_after(self, tag: int, now: float) -> None:
+        """Give the later jobs their full time again.  They may have queued behind this one in a pool."""
+        for later, job in self.items():
+            if later > tag:
+                job.waited = 0.0
+                job.noted_at = now
+
     def dropped(self) -> list[int]:
         """Return the tags of the jobs that the program no longer references."""
         return [tag for tag, job in self.items() if job() is None]
@@ -96,11 +120,10 @@ class HeldJobs(dict[int, HeldJob]):
         """Note that a caller waits for a job.  Return when its stall will have lasted STALL_TIME, or inf.
 
         A caller stalls if `prefetch` is full, it has one of the jobs, and the owners of all others wait too.
-        Any caller inherits the jobs of an ended owner, such as the task that `asyncio.wait_for` creates.
         A stall outlasts a call, because a worker may poll with a short timeout.
         """
         counted = [job for job in self.values() if job.is_counted]
-        own = [job for job in counted if job.owner is caller or _has_ended(job.owner)]
+        own = [job for job in counted if job.belongs_to(caller)]
         for job in own:
             job.stalled_at = min(job.stalled_at, now)
         if not own or len(counted) < prefetch:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncGenerator, Generator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from types import TracebackType
+from typing import TYPE_CHECKING, Self
 
 from aisexec_ipc._anchor import Anchor
 from aisexec_ipc._cleanup import Finally, contextmanager
@@ -20,10 +21,68 @@ if TYPE_CHECKING:
     from libais.msg._work import WorkQueue
 
 
+class Settling:
+    """`with` and `async with` for a job.  They send no request but the `ack` or `nack` at their end."""
+
+    __slots__ = ()
+
+    def _begin_block(self) -> None:
+        raise NotImplementedError
+
+    def _end_block(self) -> bool:
+        raise NotImplementedError
+
+    if TYPE_CHECKING:
+
+        def ack(self) -> None: ...
+        def nack(self, *, timeout: float | None = None) -> None: ...
+        async def aack(self) -> None: ...
+        async def anack(self, *, timeout: float | None = None) -> None: ...
+
+    def __enter__(self) -> Self:
+        """Begin to work on the job.  Raises JobLostError if the worker is known to have lost it."""
+        self._begin_block()
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        """Call `ack`, or `nack` after an exception, unless the block has called one of them."""
+        if not self._end_block():
+            return
+        if kind is None:
+            self.ack()
+            return
+        with contextlib.suppress(CsException):  # the job returns anyway, and the block's error says more
+            self.nack(timeout=_nack_timeout(kind))
+
+    async def __aenter__(self) -> Self:
+        return self.__enter__()
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        if cannot_await():
+            self.__exit__(kind, value, trace)
+        elif not self._end_block():
+            return
+        elif kind is None:
+            await self.aack()
+        else:
+            with contextlib.suppress(CsException):
+                await self.anack(timeout=_nack_timeout(kind))
+
+
+def _nack_timeout(kind: type[BaseException]) -> float | None:
+    """An interruption, such as Ctrl-C or a cancellation, must not wait for quorum."""
+    return None if issubclass(kind, Exception) else 0.0
+
+
 @dataclass(frozen=True, slots=True, eq=False)
-class Job:
+class Job(Settling):
     """A job that a worker holds.  It stays in its queue until `ack` is called.
 
+    `with job:` calls `ack` at its end, or `nack` after an exception, unless the block has called either.
     If the program drops this object first, the delivery fails.  Keeping only its `data` is not enough.
     """
 
@@ -41,6 +100,12 @@ class Job:
     def _parent(self) -> object:
         return self._queue
 
+    def _begin_block(self) -> None:
+        self._queue._begin_block(self._tag)
+
+    def _end_block(self) -> bool:
+        return self._queue._end_block(self._tag)
+
     @postponable_ack
     def ack(self, *, timeout: float | None = None) -> None:
         """Remove the job, because it is done.  Raises JobLostError if this worker no longer holds it."""
@@ -50,7 +115,7 @@ class Job:
     def nack(self, *, delay: Delay | None = None, timeout: float | None = None) -> None:
         """Move the job to the end of its queue, or after `max_deliveries` to the dead-letter queue.
 
-        delay: seconds before the job returns to its queue.  None means the queue's `backoff`, if it has one.
+        delay: seconds before the job returns to its queue.  None means the queue's `backoff`.
         """
         self._queue.nack_many([self], delay=delay, timeout=timeout)
 

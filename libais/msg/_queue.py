@@ -13,7 +13,6 @@ from typing import Any, Final
 
 from aisexec_ipc._cleanup import Finally
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import (
     ANY_NUMBER,
@@ -53,12 +52,12 @@ from libais.errors import (
     TimedOutError,
     TryAgainError,
 )
-from libais.msg._types import UNAVAILABLE, CancelledError, EmptyError, Message, to_message
+from libais.msg._types import UNAVAILABLE, CancelledError, Data, EmptyError, Message, to_message
 
 QUORUM_PAUSE: Final = 0.1
 """The seconds between two attempts to receive while the daemon refuses that for lack of quorum."""
 
-Reply = Callable[[int, Buffer, int, int, Name], bool]
+Reply = Callable[[int, Data, int, int, Name], bool]
 """A function that sends a reply: (sender id, data, type, version, sender name) -> whether it was awaited."""
 
 PAYLOAD_SIZE_OFFSETS: dict[int, int] = dict.fromkeys(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from aisexec_ipc.layout import Buffer, ShortBufferError
 from aisexec_ipc.layouts.msg import (
@@ -22,9 +22,13 @@ from aisexec_ipc.layouts.msg import (
     MsgStatusResponse,
 )
 from aisexec_ipc.layouts.sa import NAME_MAX, name_of
-from libais._common.sa_types import NANOSECONDS, Name, from_time, to_time
+from libais._common.buffers import as_bytes
+from libais._common.sa_types import NANOSECONDS, Name, encode, from_time, to_time
 from libais._common.threads import threaded
 from libais.errors import BusyError, InterruptError, InvalidParamError, TimedOutError, TooBigError
+
+Data: TypeAlias = "Buffer | str"
+"""The content of a message or a job.  Text is encoded as UTF-8."""
 
 NORMAL: Final = 2
 """The default message priority.  Priority 0 is delivered first and 3 last."""
@@ -88,9 +92,9 @@ class Message:
     id: MessageId
     wants_reply: bool
     """True if the sender was waiting for a reply when the message was received."""
-    _answer: Callable[[Buffer, int, int, Name], bool] = field(repr=False, compare=False)
+    _answer: Callable[[Data, int, int, Name], bool] = field(repr=False, compare=False)
 
-    def reply(self, data: Buffer = b"", *, type: int = 0, version: int = 0, sender: Name = b"") -> bool:
+    def reply(self, data: Data = b"", *, type: int = 0, version: int = 0, sender: Name = b"") -> bool:
         """Reply to a message that was sent with `ask` (saMsgMessageReply).
 
         Returns False if the sender is not waiting for a reply.  Raises TooBigError, or NoSpaceError if the
@@ -166,6 +170,11 @@ class GroupView:
     """True in the last event of a deleted group, which lists no queues.  Tracking has then ended."""
 
 
+def as_data(data: Data, what: str) -> memoryview:
+    """Return the bytes of a message or a job for the call `what`.  Raises TypeError."""
+    return as_bytes(encode(data) if isinstance(data, str) else data, what)
+
+
 def message_head(
     what: str, data: memoryview, priority: int, type: int, version: int, sender: bytes
 ) -> MsgMessage:
@@ -185,7 +194,7 @@ def to_message(
     sender: bytes,
     data: bytes,
     wants_reply: bool,
-    answer: Callable[[Buffer, int, int, Name], bool],
+    answer: Callable[[Data, int, int, Name], bool],
 ) -> Message:
     """Build a `Message` from its IPC form.  `answer` is the function that `Message.reply` calls."""
     type, version, size, _, priority = head.message

@@ -5,10 +5,9 @@ from __future__ import annotations
 import contextlib
 import errno
 import functools
-import itertools
 import math
 import time
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -17,17 +16,15 @@ from aisexec_ipc._cleanup import Finally, complete, on_failure
 from aisexec_ipc.client import TOO_OLD
 from aisexec_ipc.connection import Connection, IpcError
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import DATA_MAX
 from aisexec_ipc.layouts.msg_work import (
     BACKOFF,
-    BATCH_BYTES_MAX,
+    CAN_RETURN,
     JOB_COUNTS,
     MILLISECONDS,
     OLDEST_FEATURE_LEVEL,
     PREFETCH_MAX,
-    PUT_JOBS_MAX,
     TAG,
     UNCOUNTED_MAX,
     WORK_NOTICE,
@@ -44,7 +41,6 @@ from aisexec_ipc.layouts.msg_work import (
 from aisexec_ipc.layouts.sa import TIME_END, name_of
 from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
-from libais._common.buffers import as_bytes
 from libais._common.changes import change
 from libais._common.finalizers import afinish_writes, postponable_ack, postponable_ending, postponable_write
 from libais._common.sa_types import Name, decode, encode, packed_name
@@ -54,7 +50,6 @@ from libais.errors import (
     InvalidParamError,
     NoResourcesError,
     TimedOutError,
-    TooBigError,
     VersionError,
 )
 from libais.limits import RETRY_PAUSE_MAX, RETRY_PAUSE_MIN
@@ -64,8 +59,8 @@ from libais.msg._channel import Steps, Wait
 from libais.msg._held import Collections, HeldJob, HeldJobs, Owner, calling_owner
 from libais.msg._job import Job
 from libais.msg._reclaimer import reclaimer
-from libais.msg._types import UNAVAILABLE, CancelledError, EmptyError, MessageId
-from libais.msg._work_calls import WorkCalls, back_off
+from libais.msg._types import UNAVAILABLE, CancelledError, Data, EmptyError, MessageId
+from libais.msg._work_calls import WorkCalls, back_off, batches, to_jobs
 
 CLOSE_TIMEOUT: Final = 5.0
 """Seconds for which `close` waits until the prefetched jobs are back in their queue."""
@@ -143,75 +138,61 @@ class WorkQueue(WorkCalls):
         self._dead_letter = name + b".dead"
         self._kept: dict[object, int] = {}
         """The tag of the job for each `keep` block that is running."""
+        self._running: dict[int, Owner] = {}
+        """The thread or task in each job's `with` block by tag, until the program tries to settle the job."""
 
     # --- senders -------------------------------------------------------------------------------
 
     @postponable_write
     @change
-    def put(self, data: Buffer, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
+    def put(self, data: Data, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """Append a job.  When the call returns, the job will be delivered at least once.
 
+        data: bytes, or text, which is encoded as UTF-8.
         delay: seconds, up to a year, after which the job joins the end of the queue.
         Raises QueueFullError if the queue stays full until the timeout.  After NoQuorumError or TimedOutError
         the job may have been queued.
         """
-        jobs = [data] if type(data) is bytes and len(data) <= DATA_MAX else self._batch([data])
+        jobs = [data] if type(data) is bytes and len(data) <= DATA_MAX else to_jobs([data], self._what)
         self._run(self._put(jobs, delay, timeout))
 
     @postponable_write
     @change
-    def put_many(self, items: Iterable[Buffer], *, delay: Delay = 0.0, timeout: float | None = None) -> None:
+    def put_many(self, items: Iterable[Data], *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """Append jobs in order, many with each request.  The timeout applies to each request.
 
         If the call fails, the first jobs may have been queued.
         """
-        for batch in self._batches(items):
+        for batch in batches(items, self._what):
             self._run(self._put(batch, delay, timeout))
 
     @change
-    async def aput(self, data: Buffer, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
+    async def aput(self, data: Data, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """The asyncio form of `put`."""
-        jobs = [data] if type(data) is bytes and len(data) <= DATA_MAX else self._batch([data])
+        jobs = [data] if type(data) is bytes and len(data) <= DATA_MAX else to_jobs([data], self._what)
         await self._arun(self._put(jobs, delay, timeout))
 
     @change
     async def aput_many(
-        self, items: Iterable[Buffer], *, delay: Delay = 0.0, timeout: float | None = None
+        self, items: Iterable[Data], *, delay: Delay = 0.0, timeout: float | None = None
     ) -> None:
         """The asyncio form of `put_many`."""
-        for batch in self._batches(items):
+        for batch in batches(items, self._what):
             await self._arun(self._put(batch, delay, timeout))
 
-    def _batch(self, items: Iterable[Buffer]) -> list[bytes]:
-        jobs = [item if type(item) is bytes else bytes(as_bytes(item, self._what)) for item in items]
-        if jobs and (size := max(map(len, jobs))) > DATA_MAX:
-            raise TooBigError(f"{self._what}: a job has {size} bytes, limit {DATA_MAX}")
-        return jobs
-
-    def _batches(self, items: Iterable[Buffer]) -> Iterator[list[bytes]]:
-        rest = iter(items)
-        while jobs := self._batch(itertools.islice(rest, PUT_JOBS_MAX)):
-            first = size = 0
-            for index, job in enumerate(jobs):
-                if size and size + len(job) > BATCH_BYTES_MAX:
-                    yield jobs[first:index]
-                    first, size = index, 0
-                size += len(job)
-            yield jobs[first:]
-            if len(jobs) < PUT_JOBS_MAX:
-                return
-
     def _put(self, jobs: list[bytes], delay: Delay, timeout: float | None) -> Steps[None]:
+        """Queue a batch, and remove each queued job from `jobs`, so that a retry does not repeat it."""
         request, head = WorkRequest.PUT, b""
         if delay and (milliseconds := to_delay(delay, self._what)):
             request, head = WorkRequest.PUT_DELAYED, MILLISECONDS.pack(milliseconds)
         deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
-        done, most = 0, len(jobs)
-        while done < len(jobs):
-            some = jobs[done : done + most]
+        most = len(jobs)
+        while jobs:
+            some = jobs[:most]
             error, _ = yield from self._call(request, len(some), head + pack_batch(some), deadline)
             if error == CsError.OK:
-                done, pause = done + len(some), RETRY_PAUSE_MIN
+                del jobs[: len(some)]
+                pause = RETRY_PAUSE_MIN
             elif error == CsError.QUEUE_FULL and len(some) > 1:
                 most = len(some) // 2  # the batch may be larger than the whole queue
             elif error in (CsError.QUEUE_FULL, CsError.TRY_AGAIN) and time.monotonic() < deadline:
@@ -281,7 +262,8 @@ class WorkQueue(WorkCalls):
         """Return the next job.  While `prefetch` jobs are unacknowledged, no further one arrives.
 
         If the caller has waited 30 seconds for its own jobs, the oldest stops counting, with a warning.
-        Jobs that have a time limit or are in a `keep` block always count.
+        With a `prefetch` of 1, each returns to its queue after five minutes of such waits, which double with
+        each delivery.  Neither applies to a job that has a time limit, or runs in a `with` or `keep` block.
         timeout: seconds to wait for a job; None waits indefinitely, and 0 takes only a job that is queued.
         On timeout, raises EmptyError, NoQuorumError, or TimedOutError while durable state is unavailable.
         Raises CancelledError if the queue is closed meanwhile.
@@ -308,9 +290,12 @@ class WorkQueue(WorkCalls):
             return await self._arun(self._get(timeout, taken))
         except BaseException as error:
             if not isinstance(error, CsException | GeneratorExit):
-                with contextlib.suppress(CsException):
-                    await self._arun(self._withdraw(taken))
+                await self._agive_back(taken)
             raise
+
+    async def _agive_back(self, taken: list[Job]) -> None:
+        with contextlib.suppress(CsException):
+            await self._arun(self._withdraw(taken))
 
     @postponable_ack
     def ack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
@@ -372,6 +357,7 @@ class WorkQueue(WorkCalls):
         taken[:] = [job]
         held = HeldJob(job._anchor, reclaimer.check_soon)
         held.owner = caller
+        held.deliveries = job.deliveries
         self._unsettled[job._tag] = held
         self._unclaimed_since, self._collections = math.inf, None
         self._ready.pop(job._tag, None)
@@ -380,13 +366,13 @@ class WorkQueue(WorkCalls):
     def _await_job(self, caller: Owner, deadline: float) -> Steps[int]:
         """Wait for a job until the deadline, and return the result of withdrawing the request then."""
         reclaimer.watch(self)
-        getter, refusals = object(), self._refusals
-        with Finally(self._stop_waiting, getter):
+        getter, refusals, began = object(), self._refusals, time.monotonic()
+        with Finally(self._end_wait, getter, caller, began):
             self._getters.add(getter)
             while not self._ready:
                 if self._refusals != refusals:
                     return CsError.ACCESS
-                check_at = self._make_room(caller)
+                check_at = self._make_room(caller, began)
                 if not self._want and self._send(WorkRequest.WANT, call := next(self._calls)):
                     self._want = call
                 if self._want:
@@ -402,7 +388,7 @@ class WorkQueue(WorkCalls):
             error, _ = yield from self._call(WorkRequest.CANCEL, 0, b"", deadline)
             return error if self._refusals == refusals else CsError.ACCESS
 
-    def _make_room(self, caller: Owner) -> float:
+    def _make_room(self, caller: Owner, began: float) -> float:
         """Keep the program's own jobs from blocking a `get` forever.  Return the time of the next check."""
         now, stall_time = time.monotonic(), _held.STALL_TIME
         if not self._unsettled:
@@ -411,26 +397,56 @@ class WorkQueue(WorkCalls):
         collections.run_if_due(now)
         if not self._fail_dropped():
             return now + RETRY_PAUSE_MAX
+        check_at = min(self._return_overdue(caller, began, now), collections.due, now + stall_time)
+        return min(check_at, self._end_stall(caller, now))
+
+    def _end_stall(self, caller: Owner, now: float) -> float:
+        """Let a caller that has long waited for its own jobs get one more.  Return when to check again."""
         due = self._unsettled.note_wait(caller, self._prefetch, now)
         if due > now:
-            return min(due, collections.due, now + stall_time)
-        tag = self._oldest_skipped()
+            return due
+        tag = next((tag for tag in self._skipped(caller) if self._unsettled[tag].is_counted), None)
         if tag is None or not self._uncount(tag):
             return now + _STALL_RETRY
-        cause = f"get has waited {stall_time:g} s because the worker's own jobs fill prefetch"
+        cause = f"get has waited {_held.STALL_TIME:g} s because the worker's own jobs fill prefetch"
         self._warn(f"{cause}, so the oldest no longer counts")
-        return now + stall_time
+        return math.inf
 
-    def _oldest_skipped(self) -> int | None:
-        """Return the tag of the oldest counted job that the program may never settle.
+    def _skipped(self, caller: Owner) -> list[int]:
+        """Return the tags of the jobs that the program may never settle, oldest first.
 
-        A job in a `keep` block is running, and one with a time limit makes room by itself.  So `prefetch`
-        bounds the jobs of a program that passes them to other threads or tasks.
+        A job in a `keep` block or in another caller's `with` block is running, and one with a time limit
+        makes room by itself.  So `prefetch` bounds the jobs that a program passes to other threads or tasks.
         """
         if self._has_ack_timeout:
-            return None
-        kept, jobs = set(self._kept.values()), self._unsettled
-        return next((tag for tag in jobs.counted() if tag not in kept and jobs[tag].has_limit is None), None)
+            return []
+        kept = set(self._kept.values())
+        return [
+            tag
+            for tag, job in self._unsettled.items()
+            if job.has_limit is None and tag not in kept and self._running.get(tag, caller) is caller
+        ]
+
+    def _add_wait(self, caller: Owner, began: float, now: float) -> dict[int, float]:
+        """Count a wait against the caller's skipped jobs.  Return the time at which each is overdue."""
+        # With a larger prefetch, a worker may be collecting a batch.
+        if self._prefetch > 1 or self._feature_level < CAN_RETURN:
+            return {}
+        jobs = {tag: self._unsettled[tag] for tag in self._skipped(caller) if tag not in self._running}
+        return {tag: job.add_wait(began, now) for tag, job in jobs.items() if job.belongs_to(caller)}
+
+    def _return_overdue(self, caller: Owner, began: float, now: float) -> float:
+        """Return the jobs for which the caller has waited too long.  The result is when to check again."""
+        check_at = math.inf
+        for tag, due in self._add_wait(caller, began, now).items():
+            if due > now:
+                check_at = min(check_at, due)
+            elif self._send(WorkRequest.RETURN, 0, 0, TAG.pack(tag)):
+                waited = self._unsettled.pop(tag).waited
+                self._warn(f"an unacknowledged job returns to its queue, since get has waited {waited:.0f} s")
+            else:
+                return now + _STALL_RETRY
+        return check_at
 
     def _uncount(self, tag: int) -> bool:
         """Make room for one more job.  Return False if that is not possible now."""
@@ -475,6 +491,11 @@ class WorkQueue(WorkCalls):
         """Return how many waiting calls can proceed: one for each job, and one to ask for more."""
         return len(self._ready) + (not self._want)
 
+    def _end_wait(self, getter: object, caller: Owner, began: float) -> None:
+        if self._unsettled:
+            self._add_wait(caller, began, time.monotonic())
+        self._stop_waiting(getter)
+
     def _stop_waiting(self, getter: object) -> None:
         self._getters.discard(getter)
         if self._want and not self._getters:
@@ -497,10 +518,26 @@ class WorkQueue(WorkCalls):
         if not self._getters:
             self._return_ready()  # if the daemon takes no request now, `_reclaim` repeats this
 
+    def _begin_block(self, tag: int) -> None:
+        """Note that a job's `with` block begins.  A lost job must not run, because another worker gets it."""
+        if tag not in self._unsettled:
+            raise JobLostError(f"{self._what}: with: the job is no longer held")
+        self._running[tag] = calling_owner(self._connection.waiter)
+
+    def _end_block(self, tag: int) -> bool:
+        """Note that a job's `with` block ends.  Return True if the job is yet to be settled."""
+        return self._running.pop(tag, None) is not None
+
+    def _forget(self, tags: Sequence[int]) -> None:
+        self._unsettled.forget(tags)
+        if self._prefetch == 1 and self._unsettled:
+            self._unsettled.restart_waits_after(min(tags), time.monotonic())
+
     def _ack(self, tag: int, timeout: float | None) -> Steps[None]:
         """The frequent case of `_settle`."""
         deadline = self._deadline(timeout)
-        forget = functools.partial(self._unsettled.pop, tag, None)
+        self._running.pop(tag, None)
+        forget = functools.partial(self._forget, (tag,))
         error, missed = yield from self._call(
             WorkRequest.SETTLE, WorkOutcome.DONE, TAG.pack(tag), deadline, forget
         )
@@ -517,10 +554,12 @@ class WorkQueue(WorkCalls):
         deadline, lost = self._deadline(timeout), 0
         call = "ack" if outcome is WorkOutcome.DONE else "nack"
         groups = self._by_delay(jobs, delay) if outcome is WorkOutcome.REJECTED else {0: jobs}
+        for job in jobs if self._running else ():
+            self._running.pop(job._tag, None)
         for milliseconds, some in groups.items():
             for at in range(0, len(some), PREFETCH_MAX):
                 tags = [job._tag for job in some[at : at + PREFETCH_MAX]]
-                forget = functools.partial(self._unsettled.forget, tags)
+                forget = functools.partial(self._forget, tags)
                 request, body = WorkRequest.SETTLE, pack_tags(tags)
                 if milliseconds:
                     request, body = WorkRequest.POSTPONE, MILLISECONDS.pack(milliseconds) + body
@@ -566,6 +605,7 @@ class WorkQueue(WorkCalls):
         if (held := self._unsettled.get(tag)) is not None:
             held.has_limit = has_limit
             held.stalled_at = math.inf  # the program is still working on the job
+            held.noted_at = time.monotonic()
 
     def _begin_keeping(self, job: Job, block: object, timeout: float | None) -> Steps[None]:
         self._kept[block] = job._tag

@@ -7,14 +7,17 @@ import functools
 import itertools
 import math
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
 
 from aisexec_ipc._cleanup import Finally
 from aisexec_ipc.connection import Connection, IpcError
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.msg import DATA_MAX
 from aisexec_ipc.layouts.msg_work import (
+    BATCH_BYTES_MAX,
     PREFETCH_MAX,
+    PUT_JOBS_MAX,
     WORK_CALL_REQUEST,
     WORK_OPEN_REQUEST,
     WorkOpenRequest,
@@ -30,12 +33,13 @@ from libais.errors import (
     InvalidParamError,
     NoQuorumError,
     TimedOutError,
+    TooBigError,
     from_code,
     from_os_error,
 )
 from libais.limits import RETRY_PAUSE_MAX, RETRY_PAUSE_MIN
 from libais.msg._channel import Channel, Steps, Wait
-from libais.msg._types import CancelledError
+from libais.msg._types import CancelledError, Data, as_data
 
 if TYPE_CHECKING:
     import asyncio
@@ -89,6 +93,31 @@ def open_request(
     numbers = size or 0, to_time(ack_timeout), max_deliveries or 0, prefetch, durable
     names = packed_name(what, name), packed_name(what, dead_letter or b"")
     return WorkOpenRequest(WorkRequest.OPEN, WORK_OPEN_REQUEST.size, 0, *numbers, *names)
+
+
+def to_jobs(items: Iterable[Data], what: str) -> list[bytes]:
+    """Return the bytes of each job.  Raises TypeError or TooBigError."""
+    jobs = [item if type(item) is bytes else bytes(as_data(item, what)) for item in items]
+    if jobs and (size := max(map(len, jobs))) > DATA_MAX:
+        raise TooBigError(f"{what}: a job has {size} bytes, limit {DATA_MAX}")
+    return jobs
+
+
+def batches(items: Iterable[Data], what: str) -> Iterator[list[bytes]]:
+    """Yield the jobs of each PUT request."""
+    if isinstance(items, str):
+        raise TypeError(f"{what}: put_many takes a list of jobs; use put for a single text")
+    rest = iter(items)
+    while jobs := to_jobs(itertools.islice(rest, PUT_JOBS_MAX), what):
+        first = size = 0
+        for index, job in enumerate(jobs):
+            if size and size + len(job) > BATCH_BYTES_MAX:
+                yield jobs[first:index]
+                first, size = index, 0
+            size += len(job)
+        yield jobs[first:]
+        if len(jobs) < PUT_JOBS_MAX:
+            return
 
 
 class WorkCalls(Closing):

@@ -112,17 +112,16 @@ def test_delay_continues_after_a_restore(new_cluster, tmp_path):
 @pytest.mark.tier("all")
 @pytest.mark.parametrize("source", ["journal", "backup"])
 @pytest.mark.parametrize("is_upgrade", [True, False], ids=["upgrade", "downgrade"])
-def test_other_release_opens_the_jobs_and_starts_their_delay_again(new_cluster, tmp_path, source, is_upgrade):
+def test_other_release_opens_the_jobs_and_continues_their_delay(new_cluster, tmp_path, source, is_upgrade):
     writer, reader = (released(), None) if is_upgrade else (None, released())
     cluster = started(new_cluster, "a", writer)
-    put_and_wait(cluster[1], 4, 0.5)
+    earliest, _ = put_and_wait(cluster[1], 4, 0.5)
     cluster[1].stop()
     if source == "backup":
         restore(cluster[1], tmp_path / "backup", writer, reader)
     cluster[1].install(reader)
-    starting = time.monotonic()
     cluster.start()
-    assert arrival(cluster[1]) >= starting + 4
+    assert arrival(cluster[1]) >= earliest
 
 
 @pytest.mark.tier("all")

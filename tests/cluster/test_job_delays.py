@@ -53,7 +53,7 @@ def handle(shared_node):
 
 def test_worker_of_the_manual_survives_a_database_that_is_away_for_three_seconds(cluster, handle):
     examples = re.findall(r"```python\n(.*?)```", without_stand_ins(PAGE.read_text()), re.S)
-    (program,) = (one for one in examples if "nack()" in one and "thumbnails" in one)
+    (program,) = (one for one in examples if "serve(" in one and "thumbnails" in one)
     sent, done, back_at = [b"%02d" % number for number in range(50)], [], []
 
     def work(data):

@@ -18,7 +18,9 @@ from tests.harness.wait import wait_until
 
 TIMEOUT = 90.0
 
-LOOP = re.compile(r"^\s*(while|(async )?for) ", re.M)
+LOOP = re.compile(r"^\s*(while|(async )?for) |\.a?serve\(", re.M)
+
+REPORTS = re.compile(r"print\(error\)|\.a?serve\(")
 
 NOT_RUN = (
     # These loops end by themselves.
@@ -153,7 +155,7 @@ def test_examples_survive_a_deployment(new_cluster, tmp_path):
     cluster.start()
     deployment = Deployment(cluster, tmp_path)
     assert len(deployment.workers) >= 5
-    reporting = [worker for worker in deployment.workers if "print(error)" in worker.block.text]
+    reporting = [worker for worker in deployment.workers if REPORTS.search(worker.block.text)]
     deployment.check_progress("after-the-start")
 
     # The partition outlasts the timeout of `ack`, and the lease of the registered key.

@@ -21,11 +21,11 @@ from aisexec_ipc.layouts.msg_work import WorkRequest
 from aisexec_tools.testing import dev_node
 from libais import msg
 from libais._common.finalizers import postponed
-from libais.errors import NoResourcesError
+from libais.errors import NoResourcesError, VersionError
 from libais.msg import _held, _reclaimer
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
-from tests.harness.released import released
+from tests.harness.released import REFUSED, released
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
@@ -414,7 +414,7 @@ def test_worker_does_not_wait_forever_with_the_previous_daemon(new_cluster, shor
     nodes.start()
     with inside(nodes[1]), libais.connect(timeout=TIMEOUT) as cluster, libais.timeout(3 * TIMEOUT):
         run_all_but_the_first(cluster.queue("skipped", durable=False))
-        assert "older than aisexec 2.0.0" in caplog.text
+        assert "the oldest no longer counts" in caplog.text
         jobs, other = (cluster.queue("dropped", durable=False) for _ in range(2))
         jobs.put(b"job")
         jobs.get(TIMEOUT)
@@ -423,6 +423,16 @@ def test_worker_does_not_wait_forever_with_the_previous_daemon(new_cluster, shor
             assert_none_arrives(other, 3 * STALL)
         job.extend(0.1)
         assert jobs.get(TIMEOUT).deliveries == 3
+
+
+@pytest.mark.tier("all")
+def test_work_queue_refuses_a_daemon_that_is_too_old(new_cluster):
+    nodes = new_cluster("a", Settings(checkout=released(REFUSED)))
+    nodes.start()
+    with inside(nodes[1]), libais.connect(timeout=TIMEOUT) as cluster:
+        with pytest.raises(VersionError, match=r"older than aisexec 2\.0\.0"):
+            cluster.queue("jobs", durable=False)
+        assert not cluster.closed
 
 
 # Jobs that were fetched for an abandoned `get`.

@@ -110,7 +110,7 @@ def _check_refusals(handle: msg.Handle) -> None:
     with pytest.raises(TooBigError):
         small.put(bytes(11))
     with pytest.raises(TypeError, match="must be bytes"):
-        small.put("text")
+        small.put(17)
     with pytest.raises(InvalidParamError, match="prefetch"):
         handle.work_queue("small", prefetch=0)
     with pytest.raises(BadOperationError, match="work_queue"):

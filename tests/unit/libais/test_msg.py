@@ -141,6 +141,6 @@ def test_missing_queue_error_says_how_to_create_it(executive: ScriptedExecutive,
         assert caught.value.advice == "queue 'jobs' does not exist; create it with open('jobs', create=True)"
 
 
-def test_str_data_raises_a_clear_type_error(handle: msg.Handle) -> None:
-    with pytest.raises(TypeError, match="values must be bytes, not str"):
-        handle.send("jobs", "text")  # type: ignore[arg-type]
+def test_number_as_data_raises_a_clear_type_error(handle: msg.Handle) -> None:
+    with pytest.raises(TypeError, match="values must be bytes, not int"):
+        handle.send("jobs", 17)  # type: ignore[arg-type]

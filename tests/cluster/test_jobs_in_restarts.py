@@ -1,0 +1,213 @@
+"""A planned restart of the daemon counts no delivery, queues no job twice, and ends no `serve`."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import signal
+import subprocess
+import threading
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import libais
+from aisexec_tools.testing import Cluster, dev_node
+from libais import limits, msg
+from tests.harness.config_file import Settings
+from tests.harness.inside import inside
+from tests.harness.node import RESTART_TOKEN, python_of
+from tests.harness.released import released
+from tests.harness.wait import wait_until
+
+pytestmark = pytest.mark.tier("ci")
+
+TIMEOUT = 40.0
+EMPTY = msg.JobCounts(waiting=0, delayed=0, unacknowledged=0)
+
+
+@pytest.fixture(scope="module")
+def nodes():
+    with Cluster() as cluster:
+        yield cluster
+
+
+def connect(node, **options):
+    with node.selected():
+        return libais.connect(timeout=TIMEOUT, **options)
+
+
+def restart(nodes, nodeid):
+    nodes[nodeid].restart()
+    nodes.settle()
+
+
+def test_rolling_restart_counts_no_delivery(nodes):
+    losses = []
+    for node in nodes:
+        with connect(node, on_lost=losses.append) as cluster:
+            jobs = cluster.queue("long", max_deliveries=1)
+            if node.nodeid == 1:
+                jobs.put(b"job")
+            job = jobs.get(TIMEOUT)
+            assert job.deliveries == 1
+            restart(nodes, node.nodeid)
+            with pytest.raises(libais.JobLostError):
+                job.ack()
+    assert sum(loss.kind == "jobs" for loss in losses) == 3
+    with connect(nodes[1]) as cluster, cluster.queue("long").get(TIMEOUT) as job:
+        assert job.deliveries == 1
+
+
+async def aput_slowly(jobs, numbers):
+    putting = asyncio.create_task(jobs.aput(next(numbers)))
+    await asyncio.sleep(0)
+    time.sleep(0.4)  # the loop is blocked for longer than the daemon waits for its clients
+    await putting
+
+
+PUTS = {
+    "put": lambda jobs, numbers: jobs.put(next(numbers)),
+    "put_many": lambda jobs, numbers: jobs.put_many(itertools.islice(numbers, 600)),
+    "aput": lambda jobs, numbers: asyncio.run(jobs.aput(next(numbers))),
+    "blocked loop": lambda jobs, numbers: asyncio.run(aput_slowly(jobs, numbers)),
+}
+
+
+@pytest.mark.parametrize("restarts", [2, pytest.param(6, marks=pytest.mark.tier("all"))])
+def test_restarts_queue_no_job_twice(nodes, restarts):
+    def send(kind, durable):
+        jobs = cluster.queue(f"{kind}-{durable}-{restarts}", durable=durable)
+        numbers = map(str, itertools.count())
+        while not stop.is_set():
+            if not may_pause.is_set() or not stop.wait(0.05):
+                PUTS[kind](jobs, numbers)
+                rounds[kind, durable] += 1
+        with jobs:
+            surplus = jobs.counts().waiting - int(next(numbers))
+            service.unlink(jobs.name)
+        return surplus
+
+    stop, may_pause, rounds = threading.Event(), threading.Event(), Counter()
+    cases = list(itertools.product(PUTS, (True, False)))
+    may_pause.set()  # between the stops, the senders must not fill their queues
+    with nodes[2].selected():
+        service = msg.Handle(retry_for=TIMEOUT)
+    with service, connect(nodes[1]) as cluster, ThreadPoolExecutor(len(cases)) as pool:
+        senders = {case: pool.submit(send, *case) for case in cases}
+        try:
+            for _ in range(restarts):
+                rounds.clear()
+                wait_until(lambda: len(rounds) == len(cases), TIMEOUT, "all senders continue")
+                may_pause.clear()
+                nodes[1].stop()
+                may_pause.set()
+                nodes[1].start()
+        finally:
+            stop.set()
+        assert {case: sender.result() for case, sender in senders.items()} == dict.fromkeys(cases, 0)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_serve_survives_a_restart_that_takes_its_lock(nodes, is_async):
+    def handle(job):
+        with cluster.lock("total") as lock:
+            runs.append(job.deliveries)
+            if len(runs) == 1:
+                lock.wait_lost(TIMEOUT)
+            cluster.kv.put("total", job.data)
+        stop.set()
+
+    stop, runs = threading.Event(), []
+    with connect(nodes[1]) as cluster, ThreadPoolExecutor(1) as pool:
+        jobs = cluster.queue("locked", max_deliveries=1)
+        jobs.put(b"job")
+        if is_async:
+            coroutine = jobs.aserve(lambda job: asyncio.to_thread(handle, job), 1, stop)
+            serving = pool.submit(asyncio.run, coroutine)
+        else:
+            serving = pool.submit(jobs.serve, handle, 1, stop)
+        try:
+            wait_until(lambda: runs, TIMEOUT, "the job runs")
+            restart(nodes, 1)
+            serving.result(TIMEOUT)
+        finally:
+            stop.set()
+        assert (runs, jobs.counts()) == ([1, 1], EMPTY)
+
+
+def test_serve_survives_a_cut(nodes, caplog):
+    stop = threading.Event()
+    with connect(nodes[3]) as cluster, ThreadPoolExecutor(1) as pool:
+        jobs = cluster.queue("cut")
+        serving = pool.submit(jobs.serve, lambda job: stop.set(), 2, stop)
+        try:
+            nodes.isolate(3)
+            wait_until(lambda: "still trying" in caplog.text, TIMEOUT, "the worker notices the cut")
+            nodes.heal()
+            jobs.put(b"job")
+            serving.result(TIMEOUT)
+        finally:
+            stop.set()
+        assert jobs.counts() == EMPTY
+
+
+def test_serve_ends_if_its_callers_lock_is_lost():
+    with dev_node() as node, connect(node) as cluster:
+        jobs = cluster.queue("led", backoff=600)
+        jobs.put_many([b"job"] * 2)
+        lock = cluster.lock("leader")
+        node.restart()
+        with pytest.raises(libais.LockLostError):
+            jobs.serve(lambda job: cluster.kv.put("key", job.data))
+        lock.release()
+        assert jobs.counts() == msg.JobCounts(waiting=1, delayed=1, unacknowledged=0)
+
+
+HOLDER = """
+import sys, libais
+with libais.connect(on_lost=lambda loss: print(loss.kind, flush=True)) as cluster:
+    job = cluster.queue("jobs", max_deliveries=1).get(40)
+    print(job.deliveries, flush=True)
+    sys.stdin.read()
+"""
+
+
+@pytest.mark.executed
+def test_rules_beside_a_member_and_a_library_of_the_previous_release(new_cluster, monkeypatch):
+    monkeypatch.setattr(limits, "JOB_RETURN_WAIT", 0.1)
+    totem = {"token": RESTART_TOKEN, "token_coefficient": 0}
+    cluster = new_cluster("aa", Settings("udpu", totem, {"two_node": 1}, checkout=released()))
+    old, new = cluster[1], cluster[2]
+    new.install(None)
+    cluster.start()
+    with inside(old), libais.connect(timeout=TIMEOUT) as on_old:
+        jobs = on_old.queue("jobs", max_deliveries=1)
+        jobs.put(b"job")
+        command = [python_of(released()), "-P", "-c", HOLDER]
+        with new.popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as holder:
+            assert holder.stdout.readline() == "1\n"
+            new.signal(signal.SIGTERM)
+            new.wait()
+            assert [holder.stdout.readline() for _ in range(2)] == ["connection\n", "jobs\n"]
+        with jobs.get(TIMEOUT) as job:
+            assert job.deliveries == 1
+
+        # The previous daemon cannot return a job without the risk of a dead letter, so the job stays.
+        jobs.put_many([b"stays", b"returns"])
+        job = jobs.get(TIMEOUT)
+        with pytest.raises(TimeoutError):
+            jobs.get(0.5)
+        job.ack()
+
+        cluster.start()
+        with inside(new), libais.connect(timeout=TIMEOUT) as on_new:
+            skipping = on_new.queue("jobs", max_deliveries=1, backoff=0.01)
+            held = [skipping.get(TIMEOUT) for _ in range(3)]
+            assert [job.deliveries for job in held] == [1, 2, 3]
+            wait_until(lambda: jobs.counts().unacknowledged == 1, TIMEOUT, "the old member agrees")
+            held[-1].ack()
+        wait_until(lambda: jobs.counts() == EMPTY, TIMEOUT, "the old member agrees")
+        assert on_old.queue("jobs.dead").counts() == EMPTY
