@@ -248,9 +248,9 @@ def job_keep_and_ack(client):
 def job_nack(client):
     client.queue.put(b"job")
     job = client.queue.get(TIMEOUT)
-    yield job.nack
+    yield lambda: job.nack(delay=0)
     with contextlib.suppress(msg.JobLostError):
-        job.nack()
+        job.nack(delay=0)
     again = client.queue.get(TIMEOUT)
     again.ack()
     assert (again.id, again.deliveries) == (job.id, 2)

@@ -187,7 +187,7 @@ def test_rules_beside_a_member_and_a_library_of_the_previous_release(new_cluster
         jobs = on_old.queue("jobs", max_deliveries=1)
         jobs.put(b"job")
         command = [python_of(released()), "-P", "-c", HOLDER]
-        with new.popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as holder:
+        with new.popen(command, stdin=subprocess.PIPE) as holder:
             assert holder.stdout.readline() == "1\n"
             new.signal(signal.SIGTERM)
             new.wait()

@@ -167,6 +167,7 @@ def _work_session() -> list[Step]:
         _pack(call, WorkRequest.COUNT, 9, 0),
         _pack(msg.MSG_NAME_REQUEST, WorkRequest.HOLDERS, names[0]),
         _pack(call, WorkRequest.UNCOUNT, 0, 0, tail=msg_work.pack_tags([1])),
+        _pack(call, WorkRequest.RETURN, 0, 0, tail=msg_work.pack_tags([1])),
     ]
     remote: list[jobs.WorkMessage] = [
         jobs.Hello(jobs.Version(0, 0), worker, [bytes(12)], [0]),
