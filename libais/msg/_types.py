@@ -27,7 +27,7 @@ from libais._common.sa_types import NANOSECONDS, Name, encode, from_time, to_tim
 from libais._common.threads import threaded
 from libais.errors import BusyError, InterruptError, InvalidParamError, TimedOutError, TooBigError
 
-Data: TypeAlias = "Buffer | str"
+Data: TypeAlias = Buffer | str
 """The content of a message or a job.  Text is encoded as UTF-8."""
 
 NORMAL: Final = 2

@@ -42,7 +42,7 @@ NOT_POSTPONED = {
         connection.KeyValue: call watch lease awatch alease
         connection.Lease: wait_lost
         connection.Lock: wait_lost
-        connection.Queue: requeue counts get
+        connection.Queue: requeue counts get serve
         connection.Settings: setdefault snapshot changes
         connection.Source: get
         connection.Subscription: get
@@ -96,6 +96,10 @@ NOT_POSTPONED = {
         sam.Handle: start stop hc_send hc_callback_register mark_failed warn_signal_set data_store
         votequorum.Handle: setexpected setvotes trackstart trackstop qdevice_register qdevice_unregister
         votequorum.Handle: qdevice_update qdevice_poll qdevice_master_wins set_qdevice_extra_info
+    """,
+    # It reaches the daemon only through methods that are marked.
+    "indirect": """
+        msg.Settling: __exit__
     """,
 }
 """In a finalizer that has interrupted the library, these raise RuntimeError if they need the daemon."""
