@@ -52,7 +52,6 @@ class Server:
         """True from a logged failure to reach the cluster until the next answer."""
         self._link = queue._link_for(threads)
 
-    @property
     def _is_over(self) -> bool:
         is_stopped = self._stop is not None and self._stop.is_set()
         return is_stopped or self._failure is not None or self._queue.closed
@@ -81,11 +80,11 @@ class Server:
 
     def _work(self, turn: threading.Lock) -> None:
         with self._ending_all():
-            while not self._is_over:
+            while not self._is_over():
                 job = result = None  # a job that could not be settled returns once it is dropped
                 with turn, self._fetching():
-                    job = None if self._is_over else self._queue._get(self._link, STOP_POLL)
-                if job is not None and self._is_over:
+                    job = None if self._is_over() else self._queue._get(self._link, STOP_POLL)
+                if job is not None and self._is_over():
                     job._job._queue._give_back([job._job])
                 elif job is not None:
                     with self._logging(job), job:
@@ -101,12 +100,12 @@ class Server:
 
     async def _awork(self, turn: asyncio.Lock) -> None:
         with self._ending_all():
-            while not self._is_over:
+            while not self._is_over():
                 job = result = None
                 async with turn:
                     with self._fetching():
-                        job = None if self._is_over else await self._queue._aget(self._link, STOP_POLL)
-                if job is not None and self._is_over:
+                        job = None if self._is_over() else await self._queue._aget(self._link, STOP_POLL)
+                if job is not None and self._is_over():
                     await job._job._queue._agive_back([job._job])
                 elif job is not None:
                     with self._logging(job):

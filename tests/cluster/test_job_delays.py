@@ -193,7 +193,7 @@ def test_refusals(handle):
         with pytest.raises(InvalidParamError, match="delay must be"):
             jobs.put(b"a", delay=delay)
     with pytest.raises(InvalidParamError, match="max_backoff"):
-        handle.work_queue("refusing", backoff=0)
+        handle.work_queue("refusing", backoff=-1)
     with pytest.raises(NotExistError, match=r"refusing\.dead"):
         jobs.requeue()
     handle.work_queue("volatile", durable=False).put(b"a")

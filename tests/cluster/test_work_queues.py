@@ -176,7 +176,7 @@ def test_jobs_survive_a_partition_and_the_death_of_all_nodes(new_cluster: NewClu
         cluster.heal()
         with pytest.raises(msg.JobLostError):
             cut_off.ack()
-        kept.nack()
+        kept.nack(delay=0)
         one.put(b"last")
         for node in cluster.nodes.values():
             node.signal(signal.SIGKILL)
