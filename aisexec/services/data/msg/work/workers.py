@@ -124,10 +124,6 @@ def _room(session: Session) -> int:
     return session.prefetch - len(session.jobs) + len(session.uncounted)
 
 
-def _has_failed_before(settle: Settle) -> bool:
-    return any(job[1] >= FAILURES_TO_MOVE for job in settle.jobs)
-
-
 def notify(
     context: Context,
     client: int,
@@ -305,12 +301,15 @@ class Workers:
                 settle, most = Settle(*settle[:-1], most), 0
             if unsettled.delay:
                 unsettled.serial = replica.postpone(settle, unsettled.delay)
-            elif settle.outcome is WorkOutcome.ABANDONED and _has_failed_before(settle):
+            elif settle.outcome is WorkOutcome.ABANDONED and self._has_failed_before(settle):
                 replica.fail(settle)
             else:
                 replica.submit(settle)
         if most:
             replica.submit(Want(settle.worker, most))
+
+    def _has_failed_before(self, settle: Settle) -> bool:
+        return any(job[1] >= FAILURES_TO_MOVE for job in settle.jobs)
 
     def resume(self) -> None:
         """Send what had to wait for agreement, quorum or durable state."""
