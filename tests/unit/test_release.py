@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.services.base import messages
 from aisexec.version import VERSION
 from tests.released.surface import recorded, surface, unannounced
 
@@ -113,3 +114,18 @@ def test_each_removal_has_an_upgrade_step() -> None:
 )
 def test_step_covers_only_the_removal_that_it_names(gone: set[str], steps: str, missing: set[str]) -> None:
     assert set(unannounced(gone, steps).values()) == missing
+
+
+def test_no_rule_compares_with_a_level_that_every_member_has():
+    """Such a comparison is constant, so the code for the lower levels can be deleted."""
+    levels = {name: level for name, level in vars(messages).items() if name.startswith("LEVEL_")}
+    assert min(levels.values()) == messages.OLDEST_LEVEL
+    constant = [name for name, level in levels.items() if level == messages.OLDEST_LEVEL]
+    pattern = re.compile(rf"\b({'|'.join(constant)}|OLDEST_LEVEL)\b|protocol_level [<>=!]+ \d")
+    sources = (path for top in ("aisexec", "tools") for path in (ROOT / top).rglob("*.py*"))
+    naming = {path for path in sources if path.suffix != ".pyc" and pattern.search(path.read_text())}
+    assert {str(path.relative_to(ROOT)) for path in naming} == {
+        "aisexec/services/base/messages.py",  # defines the levels
+        "aisexec/node/sync.py",  # refuses a lower one
+        "tools/sim/cluster/releases.py",  # announces the oldest one
+    }
