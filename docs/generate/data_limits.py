@@ -207,10 +207,12 @@ CHECKPOINTS: Final = (
     ),
 )
 
+NO_ROOM: Final = f"{NO_RESOURCES} In Python, a caller that holds no other lock first waits for room."
+
 LOCKS: Final = (
-    setting("Open lock names in the cluster", "lck.resources", NO_RESOURCES, count(lck.LCK_OPENS_MAX)),
+    setting("Open lock names in the cluster", "lck.resources", NO_ROOM, count(lck.LCK_OPENS_MAX)),
     setting("Held and requested locks in the cluster", "lck.locks", NO_RESOURCES, count(lck.LCK_LOCKS_MAX)),
-    setting("Open lock names per connection", "lck.opens", NO_RESOURCES),
+    setting("Open lock names per connection", "lck.opens", NO_ROOM),
     Limit(
         "Unused lock names that a Python handle keeps open",
         count(library.IDLE_LOCK_NAMES_MAX),

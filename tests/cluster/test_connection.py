@@ -278,8 +278,8 @@ def test_connection_survives_a_restart_and_says_what_was_lost():
         wait_until(lambda: any(one.done() for one in waiting), TIMEOUT, "the first job")
         next(one for one in waiting if one.done()).result().ack()
         assert sorted(one.result(TIMEOUT).data for one in waiting) == [b"1", b"2"]
-        assert sorted((loss.kind, loss.name) for loss in [losses.get(timeout=TIMEOUT) for _ in range(5)]) == [
-            ("connection", ""), ("events", "news"), ("group", "peers"), ("jobs", "jobs"),
+        assert sorted((loss.kind, loss.name) for loss in [losses.get(timeout=TIMEOUT) for _ in range(6)]) == [
+            ("connection", ""), ("events", "news"), ("events", "news"), ("group", "peers"), ("jobs", "jobs"),
             ("lock", "scheduler"),
         ]  # fmt: skip
     assert losses.empty()

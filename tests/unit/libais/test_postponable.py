@@ -37,6 +37,7 @@ NOT_POSTPONED = {
         cmap.Handle: get_uint64 get_float get_double get_string get_binary iteration mapping track_add
         connection.AsyncConnection: lock leader queue settings events group
         connection.Connection: lock leader who_leads queue settings events group members nodeid has_quorum
+        connection.Connection: lead
         connection.Group: members
         connection.Job: keep
         connection.KeyValue: call watch lease awatch alease
