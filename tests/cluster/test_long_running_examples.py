@@ -18,7 +18,7 @@ from tests.harness.wait import wait_until
 
 TIMEOUT = 90.0
 
-LOOP = re.compile(r"^\s*(while|(async )?for) |\.a?serve\(", re.M)
+LOOP = re.compile(r"^\s*(while|(async )?for) |\.(a?serve|lead)\(", re.M)
 
 REPORTS = re.compile(r"print\(error\)|\.a?serve\(")
 
