@@ -15,4 +15,5 @@ queue_events = u32(min=1, default=16384, change=reload)
 # Maximum size of the events queued for one client. It applies in the same way as `queue_events`.
 queue_bytes = u32(min=1, default=16777216, unit=bytes, change=reload)
 # Maximum memory for all subscribers on this node. Beyond it, events are dropped and new subscriptions fail.
+# From three quarters of it, no queue grows beyond `queue_events` and `queue_bytes`.
 clients_bytes = u32(default=268435456, unit=bytes, change=reload)

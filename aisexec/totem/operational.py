@@ -29,9 +29,10 @@ def enter_operational(core: Core) -> None:
     trans = core.trans_memb
     left = tuple(n for n in core.memb if n not in trans)
     joined = tuple(n for n in new if n not in trans)
+    failed = tuple(n for n in left if n not in core.leavers)
     core.memb, core.memb_set = new, frozenset(new)
     core.set_retrans_flg = False
-    core.user.configuration(Configuration(True, trans, left, (), core.ring_id))
+    core.user.configuration(Configuration(True, trans, left, (), core.ring_id, failed))
     core.waiting_trans_ack = True
     core.deliver(core.old_high, safe_only=False)
     _deliver_after_gaps(core)
@@ -44,7 +45,7 @@ def enter_operational(core: Core) -> None:
     core.proc = list(new)
     core.failed = []
     core.enter(State.OPERATIONAL)
-    _log_membership(core, joined, left, old)
+    _log_membership(core, joined, left, failed if old else ())
     core.change_report.on_installed(new, left, core.now)
     core.connectivity.installed(new, core.now, core.leavers)
     connectivity_report = core.connectivity.apply_probe_result(new, core.now)
@@ -111,7 +112,7 @@ def _start_regular_queue(core: Core) -> None:
 
 
 def _log_membership(
-    core: Core, joined: tuple[int, ...], left: tuple[int, ...], old: set[int]
+    core: Core, joined: tuple[int, ...], left: tuple[int, ...], failed: tuple[int, ...]
 ) -> None:
     text = f"A new membership ({core.ring_id}) was formed. Members"
     if joined:
@@ -119,6 +120,5 @@ def _log_membership(
     if left:
         text += " left: " + " ".join(map(str, left))
     core.log(LOG_NOTICE, text)
-    failed = [n for n in left if n not in core.leavers]
-    if failed and old:
+    if failed:
         core.log(LOG_NOTICE, "Failed to receive the leave message. failed: " + " ".join(map(str, failed)))

@@ -44,6 +44,8 @@ class Configuration(NamedTuple):
     left: tuple[int, ...]
     joined: tuple[int, ...]
     ring_id: RingId
+    failed: tuple[int, ...] = ()
+    """Those of `left` whose leave message has not arrived."""
 
 
 class Unicast(NamedTuple):

@@ -12,6 +12,7 @@ import contextlib
 import contextvars
 import copy
 import functools
+import math
 import os
 import sys
 import threading
@@ -156,6 +157,9 @@ class CallThread:
     """A queue of calls and its thread.  One thread is enough, because a connection serialises calls."""
 
     def __init__(self) -> None:
+        self.is_patient = False
+        """If True, the timeouts of `call` begin again whenever a queued call ends in time."""
+        self._advanced_at = -math.inf
         self._reset()
 
     def _reset(self) -> None:
@@ -199,6 +203,11 @@ class CallThread:
             self.add(call)
             if await until_ready(done, timeout):
                 return call.result()
+            assert timeout is not None
+            while self.is_patient and (left := self._advanced_at + timeout - time.monotonic()) > 0:
+                call.waker = done = done.get_loop().create_future()
+                if call.is_done or await until_ready(done, left):
+                    return call.result()
         error = CallTimedOutError("the call has timed out")
         error.has_begun = call.attempt is not None
         raise error
@@ -304,8 +313,15 @@ class CallThread:
         with self._changing:
             taken = self._take_neighbours()
         calls = [call for call in taken if not call.is_abandoned]
-        for call in _run_together(calls) if len(calls) > 1 else calls:
+        alone = _run_together(calls) if len(calls) > 1 else calls
+        self._note_progress(calls)
+        for call in alone:
             _run_alone(call)
+            self._note_progress([call])
+
+    def _note_progress(self, calls: Sequence[Call[Any]]) -> None:
+        if self.is_patient and any(call.is_done and not call.is_abandoned for call in calls):
+            self._advanced_at = time.monotonic()
 
     def _take_neighbours(self) -> list[Call[Any]]:
         """Take the first call, and those behind it whose parts fit into the same request."""

@@ -171,6 +171,7 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
         """The handle whose daemon has gone, until the program has been told of the new subscription."""
         link = Link(session, evt.Handle, prepare, losses)
         link.is_busy = lambda opened: opened[0]._sender.has_unread  # a release must still wait for them
+        link.call_thread.is_patient = True  # the wait behind slowed events is no error
         super().__init__("channel", name, link, timeout)
 
     @postponable_write
@@ -206,7 +207,7 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
         timeout: float | None = None,
         **attributes: Any,
     ) -> int:
-        """See `publish`."""
+        """See `publish`.  The timeout begins again whenever an earlier task's event has been published."""
         what = f"publishing on {self._what}"
         event = _outgoing(what, data, patterns, timeout, attributes)
         await arun_change(what, functools.partial(self._apublish, what, event, timeout))

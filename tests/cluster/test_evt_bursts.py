@@ -163,8 +163,9 @@ def test_both_sides_of_a_partition_are_told_of_missed_events(new_cluster):
     losses = {1: [], 3: []}
     with inside(nodes[1]):
         left = libais.connect(on_lost=losses[1].append)
+        channels = [left.events("cache")]
     with left, inside(nodes[3]), libais.connect(on_lost=losses[3].append) as right:
-        channels = [left.events("cache"), right.events("cache")]
+        channels.append(right.events("cache"))
         in_c = ready(start(nodes[3], "subscribe", "cache", library="C"))
 
         def publish_and_read(data):
@@ -190,6 +191,35 @@ def test_both_sides_of_a_partition_are_told_of_missed_events(new_cluster):
         told = libais.Loss("events", "cache", "the cluster was partitioned")
         assert losses == {1: [told], 3: [told]}
         assert output(in_c) == "lost"
+
+        nodes.partition({1, 2}, {3})
+        nodes.wait_formed({1, 2})
+        channels.pop().publish(b"invalidate")
+        right.close()
+        nodes[3].stop()
+        nodes.heal()
+        nodes[3].start()
+        nodes.wait_formed()
+        publish_and_read(b"after a cut and a restart")
+        assert losses[1] == [told, told]
+
+
+@pytest.mark.alone
+@pytest.mark.tier("all")
+def test_tasks_time_out_only_while_no_event_is_published(new_cluster):
+    nodes = new_cluster("a", Settings())
+    nodes.start()
+    ready(start(nodes[1], "stop_reading", "news"))  # it slows the publishers for two seconds
+
+    async def publish(count, size):
+        calls = (channel.apublish(bytes(size)) for _ in range(count))
+        return {type(result) for result in await asyncio.gather(*calls, return_exceptions=True)}
+
+    with inside(nodes[1]), libais.connect(timeout=1.0) as cluster:
+        channel = cluster.events("news", subscribe=False)
+        assert asyncio.run(publish(3000, 65_536)) == {int}
+        nodes[1].stop()
+        assert all(issubclass(kind, OSError) for kind in asyncio.run(publish(100, 1)))
 
 
 def test_subscriber_is_told_of_a_restart_after_the_last_event_that_it_has_missed(new_cluster):

@@ -21,7 +21,7 @@ Merging
    sends its tombstones and then its events, while the service is already in use. Each event keeps its
    remaining retention time, and subscribers get those that are new to their node.
 5. Other events are not repeated. A subscriber gets a lost-event notice if a member from another partition
-   reports its channel.
+   reports its channel, or if a node returns that had not left cleanly.
 
 Publishers are slowed while a subscriber is behind: see slowing.py.
 

@@ -168,6 +168,10 @@ class Connection:
             self._lose(lost)
         return True
 
+    def trim(self) -> None:
+        """Lose the events that only a stretched queue has room for."""
+        self._lose(self.queue.trim())
+
     def warn(self, channel: OpenChannel, subscription: int, notice: Event) -> None:
         """Queue a lost-event notice for a handle, unless it has one."""
         if not channel.warned:

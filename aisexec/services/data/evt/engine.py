@@ -59,6 +59,8 @@ class Evt(Service):
         self._exchange = StateExchange(())
         self._donors: list[int] = []
         """The nodes that send their retained events to all members after the last synchronisation."""
+        self._failed: set[int] = set()
+        """The absent nodes that have not left cleanly, and so may have gone on publishing."""
         self._ring_seq = 0
         self._synchronised = False
         """False from a transitional configuration until synchronisation ends."""
@@ -229,6 +231,7 @@ class Evt(Service):
         if self.channels.quorate_ring == self._ring_seq:
             self.channels.quorate_ring = self.context.newest_quorum.of(self._ring_seq)
         self._synchronised = False
+        self._failed.update(change.failed)
         self._slowing.pause()
 
     def on_quorum_changed(self) -> None:
@@ -258,7 +261,17 @@ class Evt(Service):
         for key in self.channels.replace(self._exchange.merged):
             self.retained.drop_channel(key)
         self._donors = self._exchange.donors()
-        self.connections.warn_of_partition(self._exchange.channels_of_other_partitions(self.context.nodeid))
+        self._warn_of_missed_events()
+
+    def _warn_of_missed_events(self) -> None:
+        """Tell the subscribers that may have missed events of the nodes that have joined."""
+        members = self._exchange.digests.keys()
+        if self._failed.isdisjoint(members):
+            keys = self._exchange.channels_of_other_partitions(self.context.nodeid)
+        else:  # a node that was cut off and then restarted no longer knows its channels
+            keys = list(self.channels)
+        self._failed -= members
+        self.connections.warn_of_partition(keys)
 
     def on_synchronised(self) -> None:
         """Resume service, and start sending retained events if this node is a donor."""

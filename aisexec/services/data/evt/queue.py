@@ -24,6 +24,11 @@ class Budget:
         self.limit = limit
         self.used = 0
 
+    @property
+    def is_scarce(self) -> bool:
+        """True from three quarters of the limit. The rest is kept for clients within their own limits."""
+        return 4 * self.used >= 3 * self.limit
+
     def take(self, size: int) -> bool:
         """Charge `size` bytes, or return False if that would exceed the limit."""
         if self.used + size > self.limit:
@@ -55,7 +60,7 @@ class Queue:
         self.events_max = events_max
         self.bytes_max = bytes_max
         self.stretch = 1
-        """The factor on both limits."""
+        """The factor on both limits. It applies only while the budget is not scarce."""
         # Two lanes for each priority: replayed events, then live ones.
         self.lanes: tuple[deque[Waiting], ...] = tuple(deque() for _ in range(2 * (EvtPriority.LOWEST + 1)))
         self.events = 0
@@ -83,9 +88,10 @@ class Queue:
         event = waiting.event
         size = len(event.body)
         lost = []
-        # A queue that was stretched drops only what the new entry needs, and not all its excess at once.
-        events_max = max(self.events_max * self.stretch, self.events)
-        bytes_max = max(self.bytes_max * self.stretch, self.bytes)
+        stretch = 1 if self.budget.is_scarce else self.stretch
+        # An entry displaces only what it needs. The excess of a stretched queue is left to `trim`.
+        events_max = max(self.events_max * stretch, self.events)
+        bytes_max = max(self.bytes_max * stretch, self.bytes)
         while not retained and (self.events >= events_max or (self.events and self.bytes + size > bytes_max)):
             victim = self._drop_below(event.priority)
             lost.append(victim or waiting)
@@ -94,6 +100,15 @@ class Queue:
         if not self.budget.take(self._cost(event)):
             return [*lost, waiting]
         self._append(waiting, 2 * event.priority + (not retained))
+        return lost
+
+    def trim(self) -> list[Waiting]:
+        """Drop and return the least urgent entries that exceed the limits without the stretch."""
+        lost = []
+        while self.events > self.events_max or (self.events > 1 and self.bytes > self.bytes_max):
+            victim = self._drop_below(-1)
+            assert victim is not None
+            lost.append(victim)
         return lost
 
     def add_notice(self, waiting: Waiting) -> None:

@@ -43,7 +43,10 @@ CHECK_INTERVAL: Final = 0.1
 """The lag grows by this at each check. A pause of the daemon thus counts only once against a subscriber."""
 
 SLOWED_EVENT_TIME: Final = 0.0015
-"""All slowed publishers of the cluster together send at most one event in this time, unless they are many."""
+"""Once their reserves are cut, all slowed publishers together send one event in this time, unless many."""
+
+CHARGED_EVENTS_MAX: Final = 4
+"""The most events that count towards one delay, so that the first delay does not exceed a short timeout."""
 
 DELAY_MAX: Final = 0.1
 """The most seconds by which a response is delayed."""
@@ -132,6 +135,8 @@ class Slowing:
         if pace is Pace.BEHIND:
             self._backlogs[conn] = Backlog()
             self._check_later()
+        elif pace is Pace.TOO_SLOW:
+            conn.trim()  # a stopped subscriber would keep this share of evt.clients_bytes from the others
 
     def _stop_slowing(self, conn: Connection) -> None:
         channels = self._backlogs[conn].channels
@@ -176,7 +181,7 @@ class Slowing:
         now = self._context.now
         previous = next(reversed(self._delayed.values())).due if self._delayed else now
         # Every member may have publishers, so each takes only its share of the rate.
-        cost = events.total() * SLOWED_EVENT_TIME * len(self._context.members)
+        cost = min(events.total(), CHARGED_EVENTS_MAX) * SLOWED_EVENT_TIME * len(self._context.members)
         self._delayed[conn] = Delayed(response, min(previous + cost, now + DELAY_MAX), tuple(events))
         self._respond_later()
 

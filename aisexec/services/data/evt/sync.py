@@ -63,7 +63,7 @@ class StateExchange:
     def channels_of_other_partitions(self, nodeid: int) -> list[ChannelKey]:
         """Return the channels on which events may have been published out of this node's reach.
 
-        A daemon that has just started has no channels, so its arrival alarms no subscriber.
+        A daemon that has just started has no channels, so a planned restart alarms no subscriber.
         """
         together = {nodeid, *self._came_along}
         elsewhere = (keys for member, keys in self._reported.items() if member not in together)

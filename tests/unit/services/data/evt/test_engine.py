@@ -11,6 +11,7 @@ from aisexec.services.data.evt.codec import Function, pack_channel_message
 from aisexec.services.data.evt.engine import Evt
 from aisexec.services.data.evt.events import SERIAL_BITS, EventIds, matches
 from aisexec.services.data.evt.messages import ChannelKey, Release
+from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import evt
 from aisexec_ipc.layouts.evt import EvtFilterType, EvtNotice, EvtOpenFlag, EvtRequest
@@ -519,6 +520,20 @@ def test_restarted_node_alarms_no_subscriber() -> None:
     cluster.rings((1, 2))
     cluster.rings((1, 2, 3))
     assert [notices(client) for client in clients] == [0, 0]
+
+
+def test_subscriber_is_told_when_a_node_returns_that_was_cut_off_and_has_restarted() -> None:
+    cluster = Cluster(1, 2, 3)
+    client = listener(cluster, 1)
+    cluster[1].evt.on_configuration(Configuration(True, (1, 2), (3,), (), RingId(1, 8), failed=(3,)))
+    cluster.rings((1, 2), (3,))
+    listener(cluster, 3).publish(1, b"missed")
+    cluster.restart(3)
+    assert notices(client) == 0
+    cluster.rings((1, 2, 3))
+    assert notices(client) == 1
+    cluster.rings((1, 2, 3))
+    assert notices(client) == 0
 
 
 def test_channel_that_the_other_partition_lacks_gets_no_notice() -> None:

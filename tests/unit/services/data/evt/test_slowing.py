@@ -270,11 +270,31 @@ def test_beside_a_member_of_2_0_0_a_node_slows_only_its_own_publishers(stage):
     assert sent <= {Function.PUBLISH}
 
 
-def test_urgent_event_displaces_only_one_event_of_a_stretched_queue(stage):
-    Subscriber(stage, 2, STOPPED)
-    publisher = Publisher(stage, 1, 4000)
+def test_stopped_subscriber_keeps_no_more_than_its_limit(stage):
+    subscriber = Subscriber(stage, 1, STOPPED, pid=77)
+    Publisher(stage, 1, 4000, pid=77)
     stage.publish_all()
-    waiting = stage.counter("waiting_events")
-    assert waiting > QUEUE + 1
-    publisher.client.publish(1, priority=0)
-    assert stage.counter("waiting_events") == waiting
+    assert stage.counter("waiting_events") == 4000
+    stage.run(lambda: stage.counter("lost_events"), within=3.0)
+    subscriber.seconds = 0.0
+    stage.finish()
+    assert (subscriber.received, subscriber.notices) == (QUEUE, 1)
+
+
+def test_stretched_queues_leave_memory_for_other_programs():
+    stage = Stage(queue_bytes=2**20, clients_bytes=2**24)
+    for name in (b"first", b"second", b"third"):
+        Subscriber(stage, 1, STOPPED, name=name, pid=77)
+        Publisher(stage, 1, 120, size=65_536, name=name, pid=77)
+    stage.publish_all()
+    other = Subscriber(stage, 1, PROMISED)
+    Publisher(stage, 2, 100, size=65_536).per_step = 4
+    stage.run(lambda: other.received == 100, within=1.0)
+
+
+def test_lone_publisher_waits_only_briefly():
+    stage = Stage()
+    Subscriber(stage, 2, PROMISED)
+    publisher = Publisher(stage, 1, 20_000)
+    stage.publish_all()
+    assert 0 < publisher.longest_wait < 0.025
