@@ -93,20 +93,9 @@ def test_members_keep_the_leases_alike_until_the_last_is_upgraded(new_cluster):
     cluster[2].stop()
     cluster[2].install(None)
     cluster.start()
-    wait_until(lambda: lease_counts(cluster) == [0, 0], TIMEOUT, "the leaked leases have ended")
     run_old_program(cluster[1])
-    assert lease_counts(cluster) == [0, 0]
-
-
-def test_leases_that_leaked_into_a_journal_end(new_cluster):
-    cluster = new_cluster("a", Settings(quorum=QUORUM, checkout=released()))
-    cluster.start()
-    write_and_delete_tokens(cluster[1])
-    assert lease_counts(cluster) == [TOKENS]
-    cluster[1].stop()
-    cluster[1].install(None)
-    cluster.start()
-    wait_until(lambda: lease_counts(cluster) == [0], TIMEOUT, "the leaked leases have ended")
+    write_and_delete_tokens(cluster[2])
+    wait_until(lambda: lease_counts(cluster) == [2 * TOKENS + 2] * 2, TIMEOUT, "only the old leases are left")
 
 
 def test_store_that_is_full_of_tokens_refreshes_them_and_keeps_their_time(new_cluster):

@@ -4,7 +4,7 @@ import pytest
 
 import libais.kv
 from aisexec.services.data.kv import engine
-from aisexec.services.data.kv.unused_leases import LEAKED_COUNT_MIN, RELEASED_AT_ONCE
+from aisexec.services.data.kv.unused_leases import RELEASED_AT_ONCE
 from aisexec_ipc import kv
 from aisexec_ipc.state_keys import COPYING
 from aisexec_tools.sim.cluster.clients import PROGRAMS
@@ -145,13 +145,13 @@ def test_deletion_of_many_keys_ends_their_leases_but_not_that_of_a_client():
     assert ask(kv.Range(b"token/")).revision == revision
 
 
-def test_leaked_leases_end_when_the_last_member_is_upgraded():
+def test_leases_without_keys_survive_the_upgrade_of_the_last_member():
     plan = THREE.replace("0 start 1", "0 release 3 previous\n0 start 1")
-    plan += client(1.5, 1, f"lead gone name 60 {kv.OWN_LEASE_MIN}", "delete gone h")
-    plan += client(2, 1, *(f"ttl t{number} 3600 1 9" for number in range(LEAKED_COUNT_MIN)), "delete t u")
+    plan += client(1.5, 1, f"lead gone name 3600 {kv.OWN_LEASE_MIN}", "delete gone h")
+    plan += client(2, 1, *(f"ttl t{number} 3600 1 9" for number in range(100)), "delete t u")
     plan += client(3, 2, "read") + "4 release 3 current\n4 restart 3 0.5\n"
     plan += "".join(client(7 + node / 10, node, "read") for node in (1, 2, 3))
     calls = sorted(checked(simulate(plan + "heal 8\n")), key=lambda call: call.began)
     before, *after = listed(calls)[:4]
-    assert len(before) == LEAKED_COUNT_MIN + 1
-    assert after == [(kv.OWN_LEASE_MIN,)] * 3
+    assert len(before) == 101
+    assert after == [before] * 3
