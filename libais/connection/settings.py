@@ -15,7 +15,6 @@ from aisexec_ipc.layouts.ckpt import STORE_SECTIONS_MAX, CkptEvent
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from libais import ckpt
 from libais._common import send_check
-from libais._common.background import is_thread_harmful, start_thread
 from libais._common.call_thread import CallThread
 from libais._common.changes import with_callers_locks
 from libais._common.finalizers import postponable_write
@@ -24,9 +23,10 @@ from libais._common.timeouts import CLUSTER_WAITS, Countdown
 from libais.ckpt._dictionary import Dictionary, Value, listed_keys
 from libais.ckpt._following import await_report
 from libais.ckpt._mapping import assignment_of, pairs_of
+from libais.connection import discards
 from libais.connection.base import Named
 from libais.connection.session import Link, Loss, Session
-from libais.errors import CsException, NotExistError
+from libais.errors import NotExistError
 
 T = TypeVar("T")
 
@@ -42,18 +42,6 @@ class _SettingsHandle(ckpt.Handle):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self._turn = self._waiter.lock()
-        self._on_discarded: Callable[[], object] = lambda: None
-
-    def watch(self, on_discarded: Callable[[], object]) -> None:
-        """Report each merge that discards this node's changes, even while the program makes no call."""
-        self._on_discarded = on_discarded
-        if not is_thread_harmful():
-            start_thread("libais.settings", self._read_events)
-
-    def _read_events(self) -> None:
-        with contextlib.suppress(CsException):  # the next call reconnects
-            for _ in self.events():
-                self._on_discarded()
 
     def _decode(self, message: bytes) -> Any:
         is_discard = RESPONSE_HEADER.unpack(message).id == CkptEvent.DISCARDED
@@ -91,8 +79,8 @@ class _Opener:
             # The daemon answers for a number that is not open as it does for a lost checkpoint.
             mapping = ckpt.Mapping(self._reopen(handle) or handle._wrap(handle._number(), encode(self._name)))
         mapping.checkpoint._on_lost = self._report_once
-        if not self._durable and isinstance(handle, _SettingsHandle):
-            handle.watch(self._report_discard)
+        if not self._durable:
+            discards.watch(handle, self._report_discard)
         return mapping
 
     def _reopen(self, handle: ckpt.Handle) -> ckpt.Checkpoint | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -86,6 +87,32 @@ def test_text_is_encoded(pair):
     assert other["long"] == "ö".encode() * 1_000_000
     with pytest.raises(TypeError, match="must be bytes or str, not int"):
         state["number"] = 7
+
+
+def watchers():
+    return [thread for thread in threading.enumerate() if thread.name == "libais.settings"]
+
+
+def test_many_dictionaries_share_one_thread_that_ends_with_them(node):
+    with node.selected(), libais.connect() as cluster:
+        states = [cluster.settings(f"many{number}", durable=False) for number in range(20)]
+        for state in states:
+            state["key"] = b""
+        assert len(watchers()) == 1
+    wait_until(lambda: not watchers(), TIMEOUT, "the thread has ended")
+
+
+def test_dictionary_that_each_request_opens_and_drops_leaves_nothing(node):
+    def descriptors():
+        return len(os.listdir("/proc/self/fd"))
+
+    with node.selected(), libais.connect() as cluster:
+        cluster.settings("requests", durable=False)["key"] = b""
+        before = descriptors()
+        for _ in range(50):
+            cluster.settings("requests", durable=False)["key"] = b""
+            assert len(watchers()) == 1
+        wait_until(lambda: descriptors() <= before, TIMEOUT, "the dropped dictionaries are closed")
 
 
 def test_writers_of_the_side_that_loses_a_merge_are_told_once(new_cluster):
