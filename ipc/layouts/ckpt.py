@@ -137,7 +137,8 @@ class CkptOpenFlag(IntFlag):
 OPEN_OMITS_RETENTION: Final = 0x20000
 """An open flag: the program has chosen no retention, so a durable checkpoint is kept until it is unlinked.
 
-Only the daemon knows whether `ckpt.durable` names the checkpoint.
+Only the daemon knows whether `ckpt.durable` names the checkpoint.  Any other that is created with this flag
+waits a minute for the programs whose handles have ended with their daemon.
 """
 
 

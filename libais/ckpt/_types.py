@@ -24,7 +24,8 @@ class Attributes:
     checkpoint_size: the limit on the data of all sections; None means max_sections * max_section_size.
     max_sections: with 1, the checkpoint has only the default section b"", which always exists.
     retention_duration: how long the checkpoint is kept after its last close; None means until it is
-    unlinked.  If omitted, it is None for a durable checkpoint, and otherwise 0.
+    unlinked.  If omitted, it is None for a durable checkpoint, and otherwise 0, except that the
+    checkpoint waits a minute for the programs whose handles have ended with their daemon.
     creation_flags: when a write is acknowledged, and whether the checkpoint is COLLOCATED.
     """
 

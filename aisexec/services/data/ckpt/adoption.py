@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from aisexec.services.data.ckpt.limits import CKPT_TOMBSTONES_MAX
 from aisexec.services.data.ckpt.merge import Kept, MergeResult
-from aisexec.services.data.ckpt.messages import DURABLE, CheckpointId
+from aisexec.services.data.ckpt.messages import DURABLE, UNCLOSED_SHIFT, CheckpointId
 from aisexec.services.data.ckpt.receiver import Incoming
 from aisexec.services.data.ckpt.registry import Registry
 from aisexec.services.data.ckpt.state import Checkpoint
@@ -105,6 +105,7 @@ def _bring_up_to_date(
     checkpoint.unlinked = kept.unlinked
     checkpoint.durable = head.flags & DURABLE != 0
     checkpoint.opens = dict(kept.opens)
+    checkpoint.unclosed = head.flags >> UNCLOSED_SHIFT
     checkpoint.missing_on = members - kept.nodes
     checkpoint.set_active(head.active if head.active in members else 0)
     checkpoint.idle_mark = head.idle_mark

@@ -31,6 +31,9 @@ WAIT_MAX: Final = 60.0
 RETRY_INTERVAL: Final = 1.0
 """Seconds after which a deletion that has not taken effect is multicast again."""
 
+REOPEN_WAIT: Final = 60.0
+"""Seconds for which an unused checkpoint waits for programs whose handles have ended with their daemon."""
+
 BATCH_MAX: Final = 256
 """Maximum number of sections that one operation deletes."""
 
@@ -147,7 +150,7 @@ def _idle_until(checkpoint: Checkpoint) -> float | None:
     duration = 0 if checkpoint.ends_on_last_close else checkpoint.attributes.retention_duration
     if checkpoint.idle_since is None or duration == TIME_END:
         return None
-    return checkpoint.idle_since + duration / 1e9
+    return checkpoint.idle_since + (REOPEN_WAIT if checkpoint.awaits_programs else duration / 1e9)
 
 
 def _times(checkpoint: Checkpoint) -> list[tuple[int, bytes]]:

@@ -11,6 +11,8 @@ from aisexec.services.data.ckpt.messages import (
     DELETED,
     DURABLE,
     NO_CHECKPOINT,
+    UNCLOSED_MAX,
+    UNCLOSED_SHIFT,
     UNLINKED,
     CheckpointId,
     Head,
@@ -28,6 +30,8 @@ def flags_of(checkpoint: Checkpoint) -> int:
         flags |= COMPLETE
     if checkpoint.durable:
         flags |= DURABLE
+    elif checkpoint.unclosed:
+        flags |= min(checkpoint.unclosed, UNCLOSED_MAX) << UNCLOSED_SHIFT
     return flags
 
 

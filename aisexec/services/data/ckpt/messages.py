@@ -156,6 +156,9 @@ UNLINKED: Final = 2
 DELETED: Final = 4
 """Head flag: the checkpoint has been deleted, and this is its tombstone."""
 DURABLE: Final = 8
+UNCLOSED_SHIFT: Final = 8
+"""The flags from this bit up hold `Checkpoint.unclosed`, unless the checkpoint is durable and so stored."""
+UNCLOSED_MAX: Final = (1 << 24) - 1
 
 
 class Head(NamedTuple):

@@ -95,8 +95,10 @@ class Registry:
             checkpoint = self._create(ident, name, attributes)
         elif flags & CkptOpenFlag.CREATE and not _attributes_match(checkpoint.attributes, attributes):
             return CsError.EXIST, None
+        if checkpoint.unclosed and not checkpoint.opens:
+            checkpoint.unclosed = 1  # or a program that never returns would defeat every later last close
         checkpoint.opens[ident.nodeid] = checkpoint.opens.get(ident.nodeid, 0) + 1
-        checkpoint.idle_since = None
+        _mark_in_use(checkpoint)
         return CsError.OK, checkpoint
 
     def _create(self, ident: CheckpointId, name: bytes, attributes: CkptAttributes) -> Checkpoint:
@@ -111,6 +113,8 @@ class Registry:
     def close(self, checkpoint: Checkpoint, nodeid: int, mark: int, now: float) -> None:
         """Decrement a node's open count. If the checkpoint becomes unused, `mark` becomes its `idle_mark`."""
         count = checkpoint.opens.get(nodeid, 0)
+        if count and checkpoint.unclosed:
+            checkpoint.unclosed -= 1
         if count > 1:
             checkpoint.opens[nodeid] = count - 1
         else:
@@ -119,9 +123,9 @@ class Registry:
 
     def update_retention(self, checkpoint: Checkpoint, mark: int, now: float) -> None:
         """If no client has the checkpoint open, delete it or start its retention timer, as configured."""
-        ends = checkpoint.ends_on_last_close and not self.keeps_idle
+        ends = checkpoint.ends_on_last_close and not (self.keeps_idle or checkpoint.awaits_programs)
         if checkpoint.opens:
-            checkpoint.idle_since = None
+            _mark_in_use(checkpoint)
         elif ends and (self.is_writable() or not checkpoint.durable):
             self.remove(checkpoint)
         elif checkpoint.idle_since is None:
@@ -143,8 +147,16 @@ class Registry:
         if checkpoint.unlinked:
             return CsError.BAD_OPERATION
         checkpoint.attributes = checkpoint.attributes._replace(retention_duration=duration)
+        checkpoint.unclosed = 0
         checkpoint.version[nodeid] = serial
         return CsError.OK
+
+    def forget_unclosed(self) -> None:
+        """Treat each omitted retention as a chosen 0, as a member below LEVEL_2_1_0 does."""
+        for checkpoint in self.table:
+            checkpoint.unclosed = 0
+            if checkpoint.previous is not None:
+                checkpoint.previous.unclosed = 0
 
     def set_active(self, checkpoint: Checkpoint, nodeid: int, serial: int) -> CsError:
         """Make the replica on the given node the active one."""
@@ -176,6 +188,12 @@ class Registry:
         )
         if len(self.tombstones) > CKPT_TOMBSTONES_MAX:
             del self.tombstones[next(iter(self.tombstones))]
+
+
+def _mark_in_use(checkpoint: Checkpoint) -> None:
+    checkpoint.idle_since = None
+    if checkpoint.unclosed:
+        checkpoint.unclosed = max(checkpoint.unclosed, sum(checkpoint.opens.values()))
 
 
 def _attributes_match(ours: CkptAttributes, wanted: CkptAttributes) -> bool:

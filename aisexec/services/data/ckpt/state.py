@@ -109,6 +109,7 @@ class Checkpoint(CheckpointState):
         "opens",
         "previous",
         "quorate_change",
+        "unclosed",
         "unlinked",
         "waiting",
         "watched",
@@ -131,6 +132,11 @@ class Checkpoint(CheckpointState):
         self.last_update = 0
         self.opens: dict[int, int] = {}
         """The open count on each node."""
+        self.unclosed = 0
+        """The opens, plus those that have ended with their daemon and that no later open has replaced.
+
+        It is counted only from LEVEL_2_1_0, and if the creator has chosen no retention. Otherwise it is 0.
+        """
         self.idle_since: float | None = None
         """Monotonic time at which the checkpoint became unused, or None while it is open."""
         self.idle_mark = 0
@@ -168,6 +174,11 @@ class Checkpoint(CheckpointState):
     def ends_on_last_close(self) -> bool:
         """True if the checkpoint is deleted as soon as no client has it open."""
         return self.unlinked or not self.attributes.retention_duration
+
+    @property
+    def awaits_programs(self) -> bool:
+        """True if the checkpoint is kept for a while, because some program has never closed it."""
+        return self.unclosed > 0 and not (self.unlinked or self.durable)
 
     def set_active(self, nodeid: int) -> None:
         """Set the node of the active replica; 0 means none."""
