@@ -29,7 +29,7 @@ NOT_POSTPONED = {
         cfg.Handle: local_get ring_status_get node_status_get get_node_addrs get_node_addrs_text
         ckpt.Attributes: pack
         ckpt.Checkpoint: status_get section_create sections read read_parts changes
-        ckpt.Dictionary: snapshot items values popitem
+        ckpt.Dictionary: snapshot items values pop popitem
         ckpt.Handle: open mapping
         ckpt.Mapping: setdefault snapshot changes
         clm.Handle: members cluster_track cluster_node_get
