@@ -61,6 +61,23 @@ def test_rolling_restart_counts_no_delivery(nodes):
         assert job.deliveries == 1
 
 
+def test_restart_repeats_only_the_running_job_of_those_prefetched(nodes):
+    stop, runs = threading.Event(), Counter()
+    with connect(nodes[1]) as cluster, ThreadPoolExecutor(1) as pool:
+        jobs = cluster.queue("prefetched", prefetch=1000)
+        jobs.put_many(map(str, range(3000)))
+        serving = pool.submit(jobs.serve, lambda job: runs.update([job.data]), 1, stop)
+        try:
+            wait_until(lambda: runs, TIMEOUT, "the jobs run")
+            restart(nodes, 1)
+            wait_until(lambda: jobs.counts() == EMPTY, TIMEOUT, "all jobs are done")
+        finally:
+            stop.set()
+        serving.result(TIMEOUT)
+    assert len(runs) == 3000
+    assert runs.total() <= 3001
+
+
 async def aput_slowly(jobs, numbers):
     putting = asyncio.create_task(jobs.aput(next(numbers)))
     await asyncio.sleep(0)

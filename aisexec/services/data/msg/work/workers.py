@@ -14,7 +14,8 @@ the worker's next `get`, or returns to the queue within 30 seconds, without coun
 
 A daemon that is asked to stop serves its workers until its services have stopped, because these may be the
 workers. It then closes: it refuses puts, which the library repeats with the next daemon, and returns all jobs
-uncounted. It needs quorum for that. The workers get no LOST notice, because they lose their connections.
+uncounted. It needs quorum for that. The workers get no LOST notice and no further answers, because they lose
+their connections.
 """
 
 from __future__ import annotations
@@ -263,6 +264,8 @@ class Workers:
         self, session: Session, call: int, outcome: WorkOutcome, tags: Sequence[int], delay: int = 0
     ) -> None:
         """End the deliveries with these tags, and answer the call when that has been applied."""
+        if self.is_closed:
+            return  # an answer would let the worker begin its next prefetched job, which has returned, too
         if self._stop_tag and outcome in (WorkOutcome.REJECTED, WorkOutcome.ABANDONED):
             self._excuse(session, tags)
         jobs = [job[:2] for tag in tags if (job := session.jobs.pop(tag, None)) is not None]
