@@ -433,7 +433,8 @@ class WorkQueue(WorkCalls):
         if self._prefetch > 1 or self._feature_level < CAN_RETURN:
             return {}
         jobs = {tag: self._unsettled[tag] for tag in self._skipped(caller) if tag not in self._running}
-        return {tag: job.add_wait(began, now) for tag, job in jobs.items() if job.belongs_to(caller)}
+        # Nobody inherits these jobs.  If their owner has ended, it may have passed them to any other task.
+        return {tag: job.add_wait(began, now) for tag, job in jobs.items() if job.owner is caller}
 
     def _return_overdue(self, caller: Owner, began: float, now: float) -> float:
         """Return the jobs for which the caller has waited too long.  The result is when to check again."""

@@ -54,16 +54,7 @@ def poll(jobs):
             return jobs.get(WAIT / 4)
 
 
-def poll_in_tasks(jobs):
-    async def main():
-        while True:
-            with contextlib.suppress(TimeoutError):
-                return await asyncio.wait_for(jobs.aget(), WAIT / 4)
-
-    return asyncio.run(main())
-
-
-@pytest.mark.parametrize("get", [lambda jobs: next(iter(jobs)), poll, poll_in_tasks])
+@pytest.mark.parametrize("get", [lambda jobs: next(iter(jobs)), poll])
 def test_job_returns_after_its_worker_has_waited_for_the_next(open_queue, get, caplog):
     jobs = open_queue()
     jobs.put(b"job")
@@ -74,6 +65,32 @@ def test_job_returns_after_its_worker_has_waited_for_the_next(open_queue, get, c
     assert "returns to its queue" in caplog.text
     with pytest.raises(libais.JobLostError), failed:
         pytest.fail("the block of a lost job has run")
+
+
+def test_job_returns_after_its_task_has_waited_for_the_next(open_queue):
+    async def main():
+        failed = await jobs.aget(TIMEOUT)
+        again = await jobs.aget(TIMEOUT)
+        assert (again.id, again.deliveries) == (failed.id, 2)
+
+    jobs = open_queue()
+    jobs.put(b"job")
+    asyncio.run(main())
+
+
+def test_waits_of_other_tasks_return_no_job(open_queue):
+    async def get(seconds):
+        return await asyncio.wait_for(jobs.aget(), seconds)
+
+    async def main():
+        job = await get(TIMEOUT)
+        with pytest.raises(TimeoutError):
+            await asyncio.create_task(get(4 * WAIT))
+        await job.aack()
+
+    jobs = open_queue()
+    jobs.put(b"job")
+    asyncio.run(main())
 
 
 def test_job_of_a_failed_thread_or_process_returns(open_queue):
