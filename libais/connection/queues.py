@@ -17,7 +17,8 @@ from libais._common.changes import arun_change, run_change, with_callers_locks
 from libais._common.finalizers import postponable_ack, postponable_write
 from libais._common.process_bound import ProcessBound
 from libais._common.sa_types import Name
-from libais.connection.serving import Server, Stop
+from libais.connection.leading import Stop
+from libais.connection.serving import Server
 from libais.connection.session import DISCONNECTED, DISCONNECTION, Link, Loss, Session, in_python_terms
 from libais.connection.streams import Stream
 from libais.errors import FORKED, CsException, TooBigError, with_builtin

@@ -9,12 +9,13 @@ import functools
 import inspect
 import threading
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from aisexec_ipc.layouts.msg_work import PREFETCH_MAX
 from libais import msg
 from libais._common.held_locks import held_locks
 from libais._common.threads import in_thread, to_completion
+from libais.connection.leading import Stop
 from libais.connection.session import log
 from libais.errors import FORKED, CsException, LockLostError, NoQuorumError
 
@@ -23,12 +24,6 @@ if TYPE_CHECKING:
 
 STOP_POLL: Final = 1.0
 """The seconds for which a worker waits for a job before it looks at `stop` again."""
-
-
-class Stop(Protocol):
-    """An event of threading, multiprocessing, gevent or asyncio."""
-
-    def is_set(self) -> bool: ...
 
 
 class Server:
@@ -50,11 +45,13 @@ class Server:
         """The first exception that has ended a worker.  The call raises it when all have ended."""
         self._is_waiting = False
         """True from a logged failure to reach the cluster until the next answer."""
+        self._is_cancelled: Callable[[], bool] = lambda: False
+        """Asks the caller's task, because a handler can swallow a cancellation, or cause one of its own."""
         self._link = queue._link_for(threads)
 
     def _is_over(self) -> bool:
         is_stopped = self._stop is not None and self._stop.is_set()
-        return is_stopped or self._failure is not None or self._queue.closed
+        return is_stopped or self._failure is not None or self._queue.closed or self._is_cancelled()
 
     def run(self) -> None:
         work = functools.partial(self._work, threading.Lock())
@@ -70,6 +67,9 @@ class Server:
             raise self._failure
 
     async def arun(self) -> None:
+        if caller := asyncio.current_task():
+            earlier = caller.cancelling()
+            self._is_cancelled = lambda: caller.cancelling() > earlier
         turn = asyncio.Lock()
         try:
             await asyncio.gather(*(self._awork(turn) for _ in range(self._threads)), return_exceptions=True)
@@ -149,12 +149,6 @@ class Server:
             may_lack_lock = isinstance(error, LockLostError | ExceptionGroup)
             if may_lack_lock and any(locks.has_lost for locks in self._callers_locks):
                 raise
-            if isinstance(error, asyncio.CancelledError) and _is_cancelled():
+            if isinstance(error, asyncio.CancelledError) and self._is_cancelled():
                 raise
             log.exception("delivery %d of a job of %s has failed", job.deliveries, self._queue._what)
-
-
-def _is_cancelled() -> bool:
-    """Tell a cancellation of the worker from that of a task which its handler has awaited."""
-    task = asyncio.current_task() if asyncio._get_running_loop() else None
-    return task is not None and task.cancelling() > 0

@@ -191,20 +191,45 @@ def test_exit_in_a_handler_ends_all_threads(open_queue):
     assert jobs.counts().delayed == 1
 
 
-def test_cancelled_aserve_rejects_its_running_job(open_queue):
+@pytest.mark.parametrize("threads", [1, 2])
+@pytest.mark.parametrize("clean_up", [id, fail])
+def test_cancelled_aserve_rejects_its_running_job(open_queue, threads, clean_up):
     async def main():
         async def handle(job):
             serving.cancel()
-            await asyncio.Event().wait()
+            try:
+                await asyncio.Event().wait()
+            finally:
+                clean_up(job)
 
-        serving = asyncio.create_task(jobs.aserve(handle, threads=2))
-        with pytest.raises(asyncio.CancelledError):
-            await serving
+        serving = asyncio.create_task(jobs.aserve(handle, threads))
+        await asyncio.wait([serving], timeout=TIMEOUT)
+        assert serving.cancelled()
 
     jobs = open_queue(backoff=LONG)
     jobs.put(b"job")
     asyncio.run(main())
     assert jobs.counts() == msg.JobCounts(waiting=0, delayed=1, unacknowledged=0)
+
+
+def test_aserve_survives_a_cancelled_subtask_after_a_failed_task_group(open_queue):
+    """In Python 3.11, such a group leaves its parent's `Task.cancelling` above 0."""
+
+    async def afail(job):
+        fail(job)
+
+    async def handle(job):
+        if job.deliveries == 1:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(afail(job))
+        elif job.deliveries == 2:
+            raise asyncio.CancelledError
+        stop.set()
+
+    jobs, stop = open_queue(backoff=0.01), asyncio.Event()
+    jobs.put(b"job")
+    asyncio.run(jobs.aserve(handle, stop=stop))
+    assert jobs.counts() == EMPTY
 
 
 def test_serve_refuses_a_coroutine_and_keeps_its_job(open_queue):
