@@ -98,7 +98,7 @@ from libais.lck._lease import LeaseWatch
 from libais.lck._lease_connection import LeaseConnection
 from libais.lck._locks import Leadership, Lock, Lost, give_up
 from libais.lck._resources import NoRoomError, assign_resource, close_retired, open_resource, with_resource
-from libais.lck._room import NoRoomInTimeError, wait_for_room
+from libais.lck._room import NoRoomInTimeError, Shortage, wait_for_room
 from libais.lck._threads import acquire_in_batch, release_in_batch
 from libais.lck._types import DeadlockError, LockedError, Mode, Taken
 from libais.lck._waiters import Waiters
@@ -181,6 +181,7 @@ class Handle(WaitingHandle[Lost]):
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
         self._batcher = Batcher(self._connection, self._idle, self._locks)
         self._turn_for_room = self._waiter.lock()
+        self._shortage = Shortage()
         self._lease = LeaseWatch(self, self._waiter)
         self._lease_connection = LeaseConnection(self._connection, self._waiting._connect, self._waiter)
         self._probe = node_probe(self._waiter)

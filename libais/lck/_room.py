@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 ROOM_PAUSE: Final = 0.02
 """The seconds between a refusal and the next request's turn."""
 
+QUIET_WAIT: Final = 2.0
+"""The seconds of nothing but refusals after which the library logs why the requests wait."""
+
 SLEEP_MAX: Final = 3600.0
 """The seconds for which a caller without a timeout sleeps at a time."""
 
@@ -34,6 +37,31 @@ class NoRoomInTimeError(NoResourcesError, TimedOutError):
     """A request has waited for room until its timeout.  It is no LockedError, since the lock may be free."""
 
     advice = NO_ROOM
+
+
+class Shortage:
+    """Explains a handle's wait for room, which never ends in a program that leaks its locks."""
+
+    def __init__(self) -> None:
+        self._refused_at = -math.inf
+        self._explains_at = math.inf
+
+    def note_room(self) -> None:
+        """Record that a waiting request has found room."""
+        self._refused_at = -math.inf
+
+    def note_refusal(self, lock: Lock) -> None:
+        """Record that a waiting request has found no room, and log a lasting shortage once."""
+        now = time.monotonic()
+        if now - self._refused_at > QUIET_WAIT:
+            self._explains_at = now + QUIET_WAIT
+        self._refused_at = now
+        if now >= self._explains_at:
+            import logging  # imported late, because it slows down short commands
+
+            self._explains_at = math.inf
+            text = "lock %r waits for another lock's release: %s, and this connection holds %d locks"
+            logging.getLogger("libais").warning(text, decode(lock.name), NO_ROOM, len(lock._handle._held()))
 
 
 def time_for_room(lock: Lock, end: float | None) -> float:
@@ -58,4 +86,6 @@ def wait_for_room(handle: Handle, lock: Lock, end: float | None) -> None:
                 try:
                     open_resource(handle, lock)
                 except NoRoomError:
+                    handle._shortage.note_refusal(lock)
                     handle._waiter.sleep(ROOM_PAUSE)
+    handle._shortage.note_room()

@@ -23,6 +23,7 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.lck import LckGrantedNotice, LckRequest, LckStatus
 from libais._common.call_thread import CallThread
 from libais._common.finalizers import postponed
+from libais._common.sa_types import decode
 from libais._common.threads import in_thread, wake_when_done
 from libais._common.waking import until_ready
 from libais.lck._batcher import Part
@@ -30,7 +31,7 @@ from libais.lck._brief_call import BriefCall, can_call_briefly
 from libais.lck._codec import LOCK_CALL, lock_request, time_until
 from libais.lck._locks import Lock
 from libais.lck._resources import NoRoomError, assign_resource, with_resource
-from libais.lck._room import ROOM_PAUSE, time_for_room
+from libais.lck._room import ROOM_PAUSE, NoRoomInTimeError, time_for_room
 from libais.lck._waiters import Outcome
 from libais.lck._watch import READER_DELAY
 
@@ -171,10 +172,15 @@ class TaskRequest:
             # The turn ends once the daemon has answered, because the request may then wait for a holder.
             await until_ready(wake_when_done(self._send_again()), time_until(self._end))
             if isinstance(self._outcome.value, NoRoomError):
+                self._handle._shortage.note_refusal(self._lock)
                 await asyncio.sleep(ROOM_PAUSE)
+            else:
+                self._handle._shortage.note_room()
         finally:
             turn.release()
         await until_ready(self._ready, None)
+        if isinstance(self._outcome.value, NotTakenError):  # a LockedError would claim that there is a holder
+            raise NoRoomInTimeError(f"{LOCK_CALL}: cannot lock {decode(self._lock.name)!r}")
 
     def _send(self) -> None:
         handle, lock, batcher = self._handle, self._lock, self._handle._batcher
@@ -225,7 +231,7 @@ class TaskRequest:
                 with_resource(handle, lock, send)
             self._outcome.is_taken = True
         except Exception as error:
-            handle._waiters.end(lock.id, error)
+            self._outcome.set(error)  # `Waiters.end` could go on to remove the outcome of a repeated request
 
     def _start_reading(self) -> None:
         self._handle._waiters.start_reading(self._handle._read_notices)

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -105,6 +106,57 @@ def test_wait_ends_with_its_timeout_or_its_task(node):
         wait_for(lambda: not list(observer.taken()))
         with full(lambda name: cluster.lock(name, TIMEOUT)) as locks:
             assert len(locks) == ROOM
+
+
+@pytest.mark.parametrize("form", ["thread", "task"])
+def test_lasting_wait_is_explained_once(node, caplog, form):
+    async def in_task():
+        return await handle.aexclusive("late", TIMEOUT)
+
+    def request():
+        return asyncio.run(in_task()) if form == "task" else handle.exclusive("late", TIMEOUT)
+
+    with connect(node) as handle, ThreadPoolExecutor(1) as pool:
+        with full(handle.exclusive):
+            late = pool.submit(request)
+            wait_for(lambda: caplog.messages)
+        late.result().release()
+    (message,) = caplog.messages
+    assert re.search(rf"'late'.*lck\.opens.*holds {ROOM} locks", message)
+
+
+class SlowWaking(asyncio.SelectorEventLoop):
+    """Lets a woken task run before the waking thread continues, as a busy machine may."""
+
+    def call_soon_threadsafe(self, *arguments, **options):
+        handle = super().call_soon_threadsafe(*arguments, **options)
+        time.sleep(0.02)
+        return handle
+
+
+def test_task_that_repeats_its_request_at_once_gets_the_answer(node):
+    async def main():
+        with full(handle.exclusive):
+            late = asyncio.ensure_future(handle.aexclusive("late"))
+            assert not (await asyncio.wait([late], timeout=0.2))[0]
+        return await asyncio.wait_for(late, 10)
+
+    with connect(node) as handle, asyncio.Runner(loop_factory=SlowWaking) as runner:
+        assert runner.run(main()).number
+
+
+def test_timeout_of_a_repeated_request_is_no_locked_error(node, caplog):
+    async def main():
+        late = asyncio.ensure_future(handle.aexclusive("late", 3))
+        await asyncio.to_thread(wait_for, lambda: caplog.messages)
+        node.pause()
+        try:
+            await late
+        finally:
+            node.resume()
+
+    with connect(node) as handle, full(handle.exclusive), pytest.raises(NoResourcesError):
+        asyncio.run(main())
 
 
 def test_holders_do_not_wait(node):
