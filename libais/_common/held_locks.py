@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import threading
 import weakref
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextvars import ContextVar
 from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -76,8 +76,17 @@ class Group:
 recorded: Final[ContextVar[tuple[Holding, ...]]] = ContextVar("recorded_locks", default=())
 """The locks of the caller for whom this thread or task makes the running call."""
 
-entered: Final[ContextVar[tuple[list[Lock], ...]]] = ContextVar("entered_locks", default=())
-"""The `with` blocks in which this code runs, or was started.  Each list has its lock until the release."""
+
+class Blocks(NamedTuple):
+    """The `with` blocks of some locks of one `Group`."""
+
+    group_id: int
+    blocks: tuple[list[Lock], ...]
+    """Each list has its lock until the release."""
+
+
+entered: Final[ContextVar[tuple[Blocks, ...]]] = ContextVar("entered_locks", default=())
+"""The blocks in which this code runs, or was started, with the innermost group last."""
 
 
 class HeldLocks:
@@ -130,7 +139,9 @@ class HeldLocks:
             if (group := self._group_of(lock)) is None or lock not in group._locks:
                 return  # it is released, or the parent process's
             block = self._blocks.setdefault(lock, [lock])
-        assign(entered, (*filter(None, entered.get()), block))
+        by_group = {key: tuple(filter(None, blocks)) for key, blocks in entered.get()}
+        by_group[id(group)] = (*by_group.pop(id(group), ()), block)
+        assign(entered, tuple([Blocks(key, blocks) for key, blocks in by_group.items() if blocks]))
 
     def remove(self, lock: Lock) -> None:
         """Forget a lock.  A second call has no effect."""
@@ -192,12 +203,15 @@ class HeldLocks:
 
 def _inherited(owned: tuple[Holding, ...]) -> tuple[Holding, ...]:
     """Return the `entered` locks, except those that the caller has acquired itself, or acquired again."""
-    locks = {lock.name: lock for block in entered.get() for lock in block}
-    names = set(locks)
-    for holding in owned:
-        if holding.group is not None:
-            names = names.difference(holding.group.by_name)
-    return tuple([Holding((lock,)) for name, lock in locks.items() if name in names]) if names else ()
+    nearer: dict[int, Iterable[bytes]] = {id(group): group.by_name for _, group in owned if group is not None}
+    holdings: tuple[Holding, ...] = ()
+    for key, blocks in reversed(entered.get()):
+        if key not in nearer:  # an owner's change must not cost more with each lock
+            locks = {lock.name: lock for block in blocks for lock in block}
+            if names := set(locks).difference(*nearer.values()):
+                holdings += (Holding(tuple([locks[name] for name in names])),)
+            nearer[key] = locks
+    return holdings
 
 
 def locks_in(holdings: tuple[Holding, ...]) -> Iterator[Lock]:

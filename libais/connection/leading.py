@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from typing import Final, Protocol, TypeVar
 
 from aisexec_ipc import deadline
-from libais._common.held_locks import held_locks
+from libais._common.held_locks import held_locks, locks_in
 from libais._common.timeouts import end_of
 from libais.connection.base import Opening
 from libais.connection.locks import Leadership
@@ -34,7 +34,7 @@ class Candidate:
         self._signal = session.lock_losses
         self._name = name
         self._is_stopped: Callable[[], bool] = (lambda: False) if stop is None else stop.is_set
-        self._outer_locks = held_locks.of_caller()
+        self._outer_locks = tuple(locks_in(held_locks.of_caller()))
 
     def run(self, elect: Callable[[], Leadership], function: Callable[[Leadership], T]) -> T | None:
         """Call `function` whenever `elect` has returned."""
@@ -84,8 +84,8 @@ class Candidate:
             if expired.deadline is not self._limit:
                 raise
         except Exception as error:
-            # No new term cures the loss of a lock that the caller held before.
-            if not _is_outage(error) or any(holding.has_lost for holding in self._outer_locks):
+            # No new term cures the loss of a lock that the caller has held since before this call.
+            if not _is_outage(error) or any(lock._lost and not lock.released for lock in self._outer_locks):
                 raise
             log.warning("the leader for %r has stepped down: %r", self._name, error)
 

@@ -1,8 +1,11 @@
 """The tasks and `to_thread` calls that start in a lock's block change nothing after its loss."""
 
 import asyncio
+import contextlib
 import os
 import threading
+import time
+import timeit
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -240,3 +243,20 @@ def test_error_tells_the_acquirer_of_a_forgotten_leadership_what_to_do(node):
             cluster.kv.put("key", "value")
         leadership.release()
         cluster.kv.put("key", "value")
+
+
+def test_change_costs_its_owner_no_more_in_many_blocks(node):
+    def cost():
+        return min(timeit.repeat(lambda: channel.publish(b"event"), timer=time.thread_time, number=100))
+
+    with libais.connect(timeout=TIMEOUT) as cluster, contextlib.ExitStack() as stack:
+        channel = cluster.events("costs")
+        guard = stack.enter_context(cluster.lock("guard"))
+        in_one = cost()
+        for number in range(1000):
+            stack.enter_context(cluster.lock(f"order {number}"))
+        assert cost() < 3 * in_one
+        take_away("guard")
+        assert guard.lost
+        with stopped():
+            asyncio.run(write(cluster))

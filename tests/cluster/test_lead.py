@@ -123,6 +123,24 @@ def test_callers_timeout_and_lost_lock_end_the_loop(cluster, lead):
             lead(cluster, lambda _: cluster.kv.put("key", "stale"))
 
 
+def test_lost_lock_that_the_caller_has_released_does_not_end_the_loop(cluster, lead):
+    def function(_):
+        if outer.held:
+            take_away("outer")
+            assert outer.lost
+            outer.release()
+            raise TimeoutError
+        return "second term"
+
+    with cluster.lock("outer") as outer:
+        assert lead(cluster, function) == "second term"
+
+
+def test_closing_the_connection_ends_the_loop(cluster, lead):
+    with pytest.raises(libais.CsException, match="closed"):
+        lead(cluster, lambda _: cluster.close() or cluster.kv.put("key", "value"))
+
+
 def test_blocking_form_refuses_a_coroutine_function(cluster):
     with pytest.raises(TypeError, match="aconnect"):
         cluster.lead("chief", asyncio.sleep)
