@@ -14,6 +14,7 @@
 
 struct entry {
     uint64_t lock;
+    uint64_t service;
     uint64_t name_hash;
 };
 
@@ -27,6 +28,12 @@ static pthread_key_t at_thread_exit;
 static int has_key;
 
 enum state { HELD, LOST, ENDED };
+
+/* What a pass over the list has learned, so that it looks at each connection once. */
+struct pass {
+    uint64_t current; /* the handle of a running daemon whose notices have just been read */
+    int has_lost;     /* one of that handle's locks may be lost */
+};
 
 uint64_t lck_hash(const SaNameT *name)
 {
@@ -48,6 +55,7 @@ int lck_note_loss(void *service, void **event, size_t *size)
     lock = ais_handle_get(notice->lock, AIS_KIND_LOCK);
     if (lock != NULL) {
         __atomic_store_n(&lock->is_lost, 1, __ATOMIC_RELAXED);
+        __atomic_store_n(&service_of(resource_of(lock))->has_lost, 1, __ATOMIC_RELAXED);
         ais_handle_put(lock);
     }
     return 1;
@@ -58,8 +66,7 @@ static int is_set(const int *flag)
     return __atomic_load_n(flag, __ATOMIC_RELAXED);
 }
 
-/* Return the state of a lock. *current is the handle of a running daemon whose notices have just been read. */
-static enum state state_of(const struct entry *entry, uint64_t *current)
+static enum state state_of(const struct entry *entry, struct pass *pass)
 {
     struct lck_lock *lock = ais_handle_get(entry->lock, AIS_KIND_LOCK);
     const struct ais_service *service;
@@ -72,10 +79,10 @@ static enum state state_of(const struct entry *entry, uint64_t *current)
         state = ENDED;
     } else if (ais_usable(service->connection) != SA_AIS_OK) { /* it is finalized, or the parent process's */
         state = ENDED;
-    } else if (service->object.handle == *current || !ais_has_hung_up(service->connection)) {
-        if (service->object.handle != *current)
+    } else if (entry->service == pass->current || !ais_has_hung_up(service->connection)) {
+        if (entry->service != pass->current)
             ais_read_ahead(service->connection);
-        *current = service->object.handle;
+        *pass = (struct pass){entry->service, is_set(&service_of(resource_of(lock))->has_lost)};
         state = is_set(&lock->is_lost) ? LOST : HELD;
     }
     ais_handle_put(lock);
@@ -87,32 +94,30 @@ static void drop(size_t index)
     mine.entries[index] = mine.entries[--mine.count];
 }
 
-/* Drop the locks that have ended, and return whether one of the others is lost. */
-static int review(void)
+/* Return whether a lock is lost, and drop the ended locks that this comes across. Unless `is_thorough`, it skips
+ * the locks of a handle without losses, so that a write costs about as much under many locks as under one. */
+static int review(int is_thorough)
 {
-    uint64_t current = 0;
-    int has_lost = 0;
+    struct pass pass = {0};
+    int cancel_state, has_lost = 0;
 
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state); /* the caller may hold a connection */
     for (size_t i = mine.count; i-- > 0;) {
-        enum state state = state_of(&mine.entries[i], &current);
+        enum state state = HELD;
 
+        if (is_thorough || mine.entries[i].service != pass.current || pass.has_lost)
+            state = state_of(&mine.entries[i], &pass);
         if (state == ENDED)
             drop(i);
         has_lost |= state == LOST;
     }
+    pthread_setcancelstate(cancel_state, NULL);
     return has_lost;
 }
 
 int ais_has_lost_lock(void)
 {
-    int cancel_state, has_lost;
-
-    if (mine.count == 0)
-        return 0;
-    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state); /* the caller holds its connection */
-    has_lost = review();
-    pthread_setcancelstate(cancel_state, NULL);
-    return has_lost;
+    return mine.count > 0 && review(0);
 }
 
 static void free_list(void *entries)
@@ -135,7 +140,7 @@ int lck_reserve(void)
 
     if (mine.count < mine.room)
         return 1;
-    (void)ais_has_lost_lock(); /* this drops the locks that have ended */
+    (void)review(1);
     if (mine.count < mine.room / 2)
         return 1;
     entries = realloc(mine.entries, room * sizeof *entries);
@@ -151,17 +156,20 @@ int lck_reserve(void)
 
 void lck_forget_lost(const struct lck_lock *granted)
 {
-    uint64_t current = 0;
+    struct pass pass = {0};
 
     /* The names are compared, because a program opens a new resource after a restart of the daemon. */
     for (size_t i = mine.count; i-- > 0;)
         if (mine.entries[i].name_hash == resource_of(granted)->name_hash &&
-            state_of(&mine.entries[i], &current) != HELD)
+            state_of(&mine.entries[i], &pass) != HELD)
             drop(i);
 }
 
 void lck_record(const struct lck_lock *lock)
 {
+    const struct lck_resource *resource = resource_of(lock);
+
     lck_forget_lost(lock);
-    mine.entries[mine.count++] = (struct entry){lock->object.handle, resource_of(lock)->name_hash};
+    mine.entries[mine.count++] =
+        (struct entry){lock->object.handle, service_of(resource)->base.object.handle, resource->name_hash};
 }

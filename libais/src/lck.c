@@ -268,8 +268,7 @@ SaAisErrorT saLckResourceClose(SaLckResourceHandleT lockResourceHandle)
     if (resource == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     result = call_resource(resource, LCK_REQUEST_RESOURCE_CLOSE);
-    if (result != SA_AIS_ERR_TRY_AGAIN)
-        __atomic_store_n(&resource->is_given_up, 1, __ATOMIC_RELAXED);
+    __atomic_store_n(&resource->is_given_up, 1, __ATOMIC_RELAXED);
     if (result == SA_AIS_OK || result == SA_AIS_ERR_BAD_HANDLE)
         invalidate(resource);
     ais_handle_put(resource);
@@ -443,8 +442,7 @@ static SaAisErrorT unlock(struct lck_lock *lock, enum lck_request id, SaInvocati
     };
     SaAisErrorT result = ais_service_call(&service_of(resource_of(lock))->base, &request, sizeof request, timeout);
 
-    if (result != SA_AIS_ERR_TRY_AGAIN)
-        __atomic_store_n(&lock->is_given_up, 1, __ATOMIC_RELAXED);
+    __atomic_store_n(&lock->is_given_up, 1, __ATOMIC_RELAXED);
     if (result == SA_AIS_OK || result == SA_AIS_ERR_NOT_EXIST)
         (void)ais_handle_remove(lock);
     return result;

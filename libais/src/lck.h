@@ -13,6 +13,7 @@ struct lck_service {
     struct ais_service base;
     SaLckCallbacksT callbacks;
     struct ais_waiting waiting;
+    int has_lost; /* one of its locks is or was lost; atomic */
 };
 
 /* The object behind a SaLckResourceHandleT, owned by the service. The daemon uses the same handle. */
@@ -20,7 +21,7 @@ struct lck_resource {
     struct ais_object object;
     SaInvocationT invocation;
     uint64_t name_hash;
-    int is_given_up; /* the program has closed it, even if no daemon could confirm that; atomic */
+    int is_given_up; /* the program has tried to close it, whatever the result; atomic */
 };
 
 /* The object behind a SaLckLockIdT, owned by the resource. The daemon uses the same id. */
@@ -29,7 +30,7 @@ struct lck_lock {
     SaInvocationT invocation;
     uint64_t number; /* the fencing token; 0 until the lock is granted */
     int is_lost;     /* the daemon has reported the loss; atomic */
-    int is_given_up; /* the program has unlocked it, even if no daemon could confirm that; atomic */
+    int is_given_up; /* the program has tried to unlock it, whatever the result; atomic */
 };
 
 static inline struct lck_service *service_of(const struct lck_resource *resource)

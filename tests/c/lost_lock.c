@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
 #define LONG_SIZE 3000000
@@ -53,16 +54,16 @@ static int take(SaLckResourceHandleT wanted, SaLckLockIdT *id)
     return result == SA_AIS_OK && status != SA_LCK_LOCK_GRANTED ? -1 : (int)result;
 }
 
-/* Take many other locks, and release every second one. */
-static int take_others(void)
+/* Take other locks, and release the first `released` of them. */
+static int take_others(int count, int released)
 {
-    for (int i = 0; i < 100; i++) {
-        SaNameT another = {2, {'n', (SaUint8T)(i + 1)}};
+    for (int i = 0; i < count; i++) {
+        SaNameT another = {3, {'n', (SaUint8T)(i / 100 + 1), (SaUint8T)(i % 100 + 1)}};
         SaLckResourceHandleT opened;
         SaLckLockIdT id;
 
         if (saLckResourceOpen(locks, &another, SA_LCK_RESOURCE_CREATE, SA_TIME_END, &opened) != SA_AIS_OK ||
-            take(opened, &id) != SA_AIS_OK || (i % 2 && saLckResourceUnlock(id, SA_TIME_END) != SA_AIS_OK))
+            take(opened, &id) != SA_AIS_OK || (i < released && saLckResourceUnlock(id, SA_TIME_END) != SA_AIS_OK))
             return -1;
     }
     return SA_AIS_OK;
@@ -88,6 +89,21 @@ static int is_readable(void)
 static int write_total(void *bytes, SaSizeT size)
 {
     return saCkptCheckpointWrite(checkpoint, &(SaCkptIOVectorElementT){total, bytes, size, 0, 0}, 1, NULL);
+}
+
+/* Return the microseconds of CPU time for the cheapest of many writes. */
+static int time_writes(void)
+{
+    clock_t least = CLOCKS_PER_SEC;
+
+    for (int i = 0; i < 1000; i++) {
+        clock_t began = clock(), spent;
+
+        write_total(&value, sizeof value);
+        if ((spent = clock() - began) < least)
+            least = spent;
+    }
+    return (int)least;
 }
 
 static int read_total(void)
@@ -142,7 +158,8 @@ static int run(const char *call)
     ON("open lock", open_lock());
     ON("open checkpoint", open_checkpoint());
     ON("lock", take(resource, &lock));
-    ON("lock others", take_others());
+    ON("lock others", take_others(100, 50));
+    ON("lock a thousand", take_others(1000, 0));
     ON("request", saLckResourceLockAsync(resource, 0, &lock, SA_LCK_EX_LOCK_MODE, 0, 0));
     ON("request another", request_another());
     ON("unlock", saLckResourceUnlock(lock, SA_TIME_END));
@@ -151,6 +168,7 @@ static int run(const char *call)
     ON("readable", is_readable());
     ON("dispatch", saLckDispatch(locks, SA_DISPATCH_ALL) == SA_AIS_OK ? grants : -1);
     ON("read", read_total());
+    ON("time writes", time_writes());
     ON("long write", write_total(data, LONG_SIZE));
     ON("overwrite", saCkptSectionOverwrite(checkpoint, &total, data, sizeof value));
     ON("long overwrite", saCkptSectionOverwrite(checkpoint, &total, data, LONG_SIZE));

@@ -85,7 +85,8 @@ def test_retried_write_keeps_the_next_holders_total_after_a_cut(new_cluster, set
     assert first.retry("add 1") == REFUSED
     assert first("read") == second("read") == 100
     first("unlock")
-    first.insist("lock", "add 1")
+    first.insist("lock", "add 1", "unlock")
+    second.insist("lock")  # its replica may lack the write until then
     assert second("read") == 101
 
 
@@ -142,3 +143,11 @@ def test_lock_is_lost_with_its_daemon(node, holder, cure):
     for call in cure:
         holder.retry(call)
     assert holder("create total") == OK
+
+
+def test_write_costs_little_more_under_many_locks(holder):
+    under_one = holder("time writes")
+    holder.insist("lock a thousand")
+    assert holder("time writes") < 2 * under_one + 10
+    take_away("total")
+    assert holder("add 1") == REFUSED
