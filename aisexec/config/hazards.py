@@ -8,11 +8,17 @@ from typing import Final
 from aisexec.config.file_systems import DRBD_DEVICES
 from aisexec.config.machine import Machine
 from aisexec.config.required_disks import RequiredDisk
+from aisexec.config.types.containers import unit_stop_advice
 from aisexec.config.types.disks import HARMLESS_TYPES, Source, device_path
 from aisexec.config.types.hazards import is_step
 from aisexec.config.types.prerequisites import Need, Prerequisite, Unmet
 
 _LOCAL_DISK: Final = "a local disk belongs in /etc/fstab without noauto"
+
+_CLEANUP_IS_LATE: Final = (
+    "`cleanup` runs only after all steps have stopped, so the container outlives a restart of its step and"
+    " the unmount of its disk"
+)
 
 _FOR_BOOT: Final = ("auto", "noauto", "nofail", "defaults")
 _FOR_SYSTEMD: Final = ("x-systemd.", "comment=")
@@ -29,8 +35,14 @@ def find_hazards(wanted: Prerequisite, machine: Machine) -> Iterator[Unmet]:
         case Need.PROTECTED_DRBD:
             yield from _unprotected_drbd(wanted, machine)
         case Need.STOP_COMMAND:
+            advice, has_cleanup = wanted.words
             problem = "without a stop command, the container keeps running after a failover"
-            yield Unmet(problem, wanted.words[0])
+            yield Unmet(_CLEANUP_IS_LATE if has_cleanup else problem, advice)
+        case Need.STOPPED_CONTAINER:
+            unit = wanted.words[0]
+            if start := machine.unstopped_container(unit):
+                problem = f"{unit} has no ExecStop=, so its container keeps running after a failover"
+                yield Unmet(problem, unit_stop_advice(start, unit))
         case Need.QUORUM_PROVIDER:
             problem = "without a quorum provider, a network partition runs the service twice"
             remedy = "write 'provider: corosync_votequorum' in section quorum of corosync.conf, and restart"

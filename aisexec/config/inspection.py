@@ -187,6 +187,7 @@ def with_units(machine: Machine, units: UnitInspection) -> Machine:
         machine,
         required_disks=disks.of_unit,
         source_of_mount=disks.source_of,
+        unstopped_container=lambda unit: units.definition(unit).unstopped_container,
         show_units_soon=units.prefetch,
         unit_problem=partial(unit_problem, directories=units.directories),
         unit_text=units.directories.text,

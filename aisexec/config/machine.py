@@ -28,6 +28,7 @@ from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE, is_service, par
 from aisexec.config.unit_directories import UnitDirectories
 from aisexec.net import _libcrypto
 from aisexec.net.knet.settings import COMPRESSIONS
+from aisexec_guard.core.containers import Start
 from aisexec_ipc.structure import NamedTuple
 
 if TYPE_CHECKING:
@@ -209,6 +210,8 @@ class Machine:
     """Returns why an OCF agent's validate-all fails, or "" if it passes or agents are not queried."""
     required_disks: Callable[[str], Sequence[RequiredDisk]] = lambda unit: ()
     """As `RequiredDisks.of_unit`, or nothing if not searched."""
+    unstopped_container: Callable[[str], Start | None] = lambda unit: None
+    """Returns the container that a systemd unit starts and never stops, or None if none or not searched."""
     source_of_mount: Callable[[str], Source] = lambda unit: Source("", "", "", "")
     """Returns what a mount unit mounts. The fields are empty if that is unknown."""
     probe_file_system: Callable[[str], FileSystem] = lambda device: FileSystem()

@@ -8,18 +8,22 @@ A member that another service names is left to that service, so the two services
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Generator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 
+from aisexec_guard.core.containers import CONTAINER_PROPERTIES, stops_container
 from aisexec_guard.core.unit_names import cgroup_of, full_name
 
 TRIGGER_TYPES: Final = (".socket", ".timer", ".path")
 """An automount is left out, because its stop detaches a mount that is still in use."""
 STOPPED_STATES: Final = ("inactive", "failed")
 
-KIND_PROPERTIES: Final = "LoadState,Type,RemainAfterExit,TriggeredBy"
+KIND_PROPERTIES: Final = f"LoadState,Type,RemainAfterExit,TriggeredBy,{','.join(CONTAINER_PROPERTIES)}"
 """The properties that `is_awaited` needs."""
+_HAS_CONTAINER: Final = "HasContainer"
+"""The property that `abridge` puts in the place of a unit's commands and dependencies."""
 SHOW: Final = (
     "systemctl",
     "show",
@@ -45,6 +49,9 @@ _SHOW_INSTANCES: Final = (
     "--state=inactive,activating,active,reloading,deactivating",  # failed instances pile up
     "--",
 )
+
+_COMMAND: Final = re.compile(r"^Exec\w+=\{ path=.*? ; argv\[\]=(?s:.*?) ; ignore_errors=", re.MULTILINE)
+"""The arguments of a command can have several lines, and even empty ones."""
 
 Properties = Mapping[str, str]
 
@@ -73,8 +80,38 @@ class Query(NamedTuple):
 
 def parse_properties(output: str) -> list[Properties]:
     """Return the properties of each unit in the output of `systemctl show`."""
-    blocks = filter(None, output.strip().split("\n\n"))
-    return [dict(line.partition("=")[::2] for line in block.split("\n")) for block in blocks]
+    folded = _COMMAND.sub(lambda command: command[0].replace("\n", " ; "), output)
+    return [_parse_block(block) for block in folded.strip().split("\n\n") if block]
+
+
+def _parse_block(block: str) -> Properties:
+    properties: dict[str, str] = {}
+    for line in block.split("\n"):
+        name, _, value = line.partition("=")
+        is_further_command = name.startswith("Exec") and name in properties
+        properties[name] = f"{properties[name]}\n{value}" if is_further_command else value
+    return properties
+
+
+def shows_kinds(argv: Sequence[str]) -> bool:
+    """Return True for a command that shows KIND_PROPERTIES."""
+    return len(argv) > 2 and argv[0] == "systemctl" and argv[2].endswith(KIND_PROPERTIES)
+
+
+def abridge(output: str) -> str:
+    """Shorten the output of such a command. One unit's commands can exceed the limit of an output."""
+    blocks = []
+    for properties in parse_properties(output):
+        kept = {name: value for name, value in properties.items() if name not in CONTAINER_PROPERTIES}
+        if has_container(properties):
+            kept[_HAS_CONTAINER] = "yes"
+        blocks.append("\n".join(f"{name}={value}" for name, value in kept.items()))
+    return "\n\n".join(blocks)
+
+
+def has_container(properties: Properties) -> bool:
+    """Return True if a unit has a container outside its cgroup, which its stop commands end."""
+    return _HAS_CONTAINER in properties or stops_container(properties)
 
 
 def has_other_members(unit: str, properties: Properties) -> bool:
@@ -172,7 +209,7 @@ def _triggers_of(properties: Properties) -> list[str]:
 
 def _needs_stop(unit: str, properties: Properties) -> bool:
     is_other_type = not full_name(unit).endswith((".service", *TRIGGER_TYPES))
-    return is_other_type or properties.get("RemainAfterExit") == "yes"
+    return is_other_type or properties.get("RemainAfterExit") == "yes" or has_container(properties)
 
 
 def _is_stopped(properties: Properties) -> bool:

@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 from aisexec_guard.check_protocol import RESIDENT
 from aisexec_guard.core.effects import Spawn
 from aisexec_guard.core.events import Emptied, Event, Executed, Exited, Observed, ProcessesSeen
 from aisexec_guard.core.processes import KILLED, NOT_EXECUTED
+from aisexec_guard.core.unit_members import abridge, shows_kinds
 from aisexec_guard.environment import inherited_by, proxy_secrets
 from aisexec_guard.kernel import cgroups
 from aisexec_guard.kernel.accounts import Accounts
@@ -33,6 +35,8 @@ Emit = Callable[[Event], object]
 
 STATUSES_AT_ONCE: Final = 8192
 """As many reports of a shim as a pipe holds."""
+UNABRIDGED_MAX: Final = 1 << 20
+"""The most bytes that are read of the properties of systemd units, which `abridge` then shortens."""
 HARMLESS_SUFFIX: Final = ".harmless"
 """Ends the name of a cgroup for whose processes the next guard does not wait."""
 
@@ -135,6 +139,9 @@ class Jobs:
     def spawn(self, effect: Spawn, emit: Emit | None = None, output_max: int = OUTPUT_MAX) -> None:
         """Start a program. Its events go to `emit`, if that is given, and otherwise to the core."""
         emit = emit or self._emit
+        if shows_kinds(effect.argv):
+            emit = partial(_emit_abridged, emit, output_max)
+            output_max = UNABRIDGED_MAX
         suffix = HARMLESS_SUFFIX if effect.is_harmless else ""
         cgroup = self._cgroup and f"{self._cgroup}/{self._prefix}.{effect.resource}{suffix}"
         lock = -1 if effect.is_harmless else self._record.shim_lock
@@ -265,6 +272,13 @@ class Jobs:
     @property
     def has_orphaned(self) -> bool:
         return bool(self._orphaned)
+
+
+def _emit_abridged(emit: Emit, output_max: int, event: Event) -> None:
+    if isinstance(event, Exited):
+        is_whole = not event.status and len(event.output) < UNABRIDGED_MAX // 2
+        event = event._replace(output=(abridge(event.output) if is_whole else event.output)[-output_max:])
+    emit(event)
 
 
 def end_at_once(emit: Emit, resource: int, status: int, problem: str) -> None:

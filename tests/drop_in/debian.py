@@ -31,6 +31,7 @@ OF_KIND = {
     "redis": "redis-server resource-agents openssh-server python3 logrotate",
     "mariadb": "mariadb-server resource-agents openssh-server python3 logrotate",
     "nginx": "openssh-server nginx curl python3 logrotate",
+    "containers": "docker.io podman crun busybox-static openssh-server python3 logrotate",
     "servers": (
         "openssh-server python3 logrotate curl mariadb-server redis-server haproxy apache2 samba smbclient"
     ),

@@ -23,7 +23,9 @@ from aisexec_guard.core.unit_names import full_name, mount_point
 DISK_NEEDS: Final = (Need.NO_HIDDEN_DISK, Need.NO_COPIED_DISK)
 """The hazards that vanish if each node has a file system of its own."""
 
-HAZARD_NEEDS: Final = (*DISK_NEEDS, Need.STOP_COMMAND, Need.QUORUM_PROVIDER, Need.PROTECTED_DRBD)
+HAZARD_NEEDS: Final = (
+    *DISK_NEEDS, Need.STOP_COMMAND, Need.STOPPED_CONTAINER, Need.QUORUM_PROVIDER, Need.PROTECTED_DRBD,
+)  # fmt: skip
 
 DRBD_CONF: Final = "/etc/drbd.conf"
 
@@ -39,13 +41,17 @@ def list_hazards(cluster: Cluster, unit: Unit, *, has_provider: bool) -> Listed:
     for step in unit.components:
         is_unstopped = step.kind is Kind.PROGRAM and not step.terminate
         if is_unstopped and (advice := stop_advice(step.instantiate, group.label)):
-            yield Origin(step), Prerequisite(Need.STOP_COMMAND, (advice,))
+            has_cleanup = any(other.kind is Kind.CLEANUP for other in unit.components)
+            yield Origin(step), Prerequisite(Need.STOP_COMMAND, (advice, "cleanup" if has_cleanup else ""))
     if len(group.units) < 2:
         return
+    runs_everywhere = len(group.instances) == 1 and (group.active == ALL or group.active >= len(group.units))
+    for step in (step for step in unit.components if step.systemd_unit):
+        if not (runs_everywhere or step.standby):
+            yield Origin(step), Prerequisite(Need.STOPPED_CONTAINER, (full_name(step.systemd_unit),))
     yield from _for_disks(cluster, unit)
     if not group.accepts_lost_commits:
         yield from _for_drbd(cluster, unit)
-    runs_everywhere = len(group.instances) == 1 and (group.active == ALL or group.active >= len(group.units))
     if not has_provider and not runs_everywhere:
         first = next(step for step in unit.components if step.kind is not Kind.CLEANUP)
         yield Origin(first), Prerequisite(Need.QUORUM_PROVIDER, ("",))

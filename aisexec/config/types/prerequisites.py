@@ -47,7 +47,12 @@ class Need(StrEnum):
     NO_COPIED_DISK = "no copied disk"
     """A step of several copies mounts no exclusive disk. The words are its mount unit and its source."""
     STOP_COMMAND = "stop command"
-    """A container has a stop command. It is listed only if that is missing, with the advice as its word."""
+    """A container has a stop command. It is listed only if that is missing.
+
+    The first word is the advice, and the second is set if the service has a `cleanup` command.
+    """
+    STOPPED_CONTAINER = "stopped container"
+    """A systemd unit stops the container that it starts."""
     QUORUM_PROVIDER = "quorum provider"
     """It is listed only if the provider is missing."""
     PROTECTED_DRBD = "protected drbd"

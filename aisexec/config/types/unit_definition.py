@@ -5,6 +5,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from aisexec_guard.core.containers import unstopped_container
+from aisexec_guard.core.unit_members import parse_properties
+
 _REQUIRES: Final = ("Requires", "Requisite", "BindsTo")
 _WANTS: Final = (*_REQUIRES, "Wants", "Upholds")
 _STARTED_BY: Final = ("RequiredBy", "BoundBy", "WantedBy", "UpheldBy", "TriggeredBy", "OnSuccessOf")
@@ -27,7 +30,7 @@ _CREATES_IN: Final = {
 _PROPERTIES: Final = (
     "Names", "LoadState", "ActiveState", "NeedDaemonReload", "User", "Group", "DynamicUser",
     "WorkingDirectory", "EnvironmentFiles", "ExecStart", *_PREPARATIONS, *_WANTS, *_STARTED_BY, *_OWN_FILES,
-    *_CREATES_IN, *_MOUNTS_FOR,
+    *_CREATES_IN, *_MOUNTS_FOR, "ExecStop", "ExecStopPost",
 )  # fmt: skip
 
 SHOW_DEFINITION: Final = ("systemctl", "show", f"--property={','.join(_PROPERTIES)}", "--")
@@ -61,6 +64,7 @@ class UnitDefinition:
         """The commands before `ExecStart=`."""
         self.first_program = self._program(*_PREPARATIONS, "ExecStart")
         self.main_program = self._program("ExecStart")
+        self.unstopped_container = unstopped_container(next(iter(parse_properties(shown)), {}))
 
     @property
     def account(self) -> str:

@@ -1,4 +1,4 @@
-"""Tells from `systemctl show` which units only systemd can end, such as nfs-server or one with a socket.
+"""Tells from `systemctl show` which units only systemd can end, such as nfs-server or a container's.
 
 Other nodes wait for the stop timeout of such a unit. The definition is the guard's.
 """
@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from aisexec.config.types.cluster import Unit
-from aisexec_guard.core.unit_members import KIND_PROPERTIES, is_awaited, parse_properties
+from aisexec_guard.core.unit_members import KIND_PROPERTIES, has_container, is_awaited, parse_properties
 from aisexec_guard.core.unit_names import full_name
 
 SHOW_UNIT_TYPE: Final = ("systemctl", "show", f"--property={KIND_PROPERTIES}")
@@ -25,6 +25,20 @@ def named_units(units: Iterable[Unit]) -> dict[str, int]:
 def is_service(unit: str) -> bool:
     """Return True for a service unit. Any other unit is always awaited."""
     return full_name(unit).endswith(".service")
+
+
+def is_truncated(services: Sequence[str], output: str) -> bool:
+    """Return True if the guard has kept only the end of the output. systemctl shows a unit's type first."""
+    blocks = parse_properties(output)
+    if not blocks or "LoadState" not in blocks[-1]:
+        return False
+    return len(blocks) < len(services) or (blocks[0].get("LoadState") == "loaded" and "Type" not in blocks[0])
+
+
+def parse_containers(services: Sequence[str], output: str) -> set[str]:
+    """Return those of the service units that have a container outside their cgroup."""
+    units = zip(services, parse_properties(output), strict=False)
+    return {name for name, properties in units if has_container(properties)}
 
 
 def parse_unit_types(services: Sequence[str], output: str) -> dict[str, bool]:

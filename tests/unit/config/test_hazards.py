@@ -380,3 +380,11 @@ def test_copy_of_an_agent_is_a_disk_and_keeps_its_resource_key(agent):
     (step,) = described(services(f"agent = ocf:local:{agent}"), 2).units[0].components
     assert is_disk(step)
     assert resource_key(step).kind is ResourceKind.AGENT
+
+
+def test_refusal_says_why_a_cleanup_command_is_no_stop_command(node):
+    lines = f"cleanup = docker rm --force web\n{CONTAINER}"
+    (problem,) = node.hazards(lines)
+    assert "`cleanup` runs only after all steps have stopped" in problem.what
+    assert advised_line(problem).startswith("stop = ")
+    assert node.hazards(f"{lines}\n{advised_line(problem)}") == []

@@ -46,6 +46,8 @@ class Unit(Thing):
     """The number of coming starts after which the main process exits at once."""
     has_processes = True
     """False for a unit such as nfs-server, which only its ExecStop stops."""
+    stop_command = ""
+    """ExecStop=, of which nothing but `systemctl show` knows."""
     restarts = False
     """True for Restart=always."""
     parts: tuple[str, ...] = ()
@@ -235,6 +237,7 @@ class Systemd:
             "TimeoutStartUSec": unit.start_timeout,
             "TimeoutStopUSec": unit.stop_timeout,
             "ExecStart": f"{{ path=/bin/{'true' if unit.parts else 'server'} ; }}",
+            "ExecStop": unit.stop_command and _shown_command(unit.stop_command),
             "ConsistsOf": " ".join(unit.parts),
             "Job": "7" if unit.job else "",
             "What": unit.source,
@@ -375,6 +378,10 @@ class Systemd:
             self._machine.later(RESTART_TIME, lambda: self._when_responsive(restart))
         else:
             self._finish(unit, "failed", 1)
+
+
+def _shown_command(command: str) -> str:
+    return f"{{ path={command.split()[0]} ; argv[]={command} ; ignore_errors=no }}"
 
 
 def _start_timeout(unit: Unit) -> float:

@@ -8,7 +8,7 @@ runs.
 Stop times are not part of the ledger's charter, so that a node can start a new service while its peer is off.
 
 When the lease expires, a unit that only systemd can end has its processes killed at once, or with
-`RemainAfterExit=yes` at the stop timeout.
+`RemainAfterExit=yes` or a container at the stop timeout.
 
 In these cases, a service waits for the slowest service that may run on the lost node, and services ordered by
 `after` add up their times:

@@ -1,7 +1,7 @@
 """Asks systemd two things about the systemd units in amf.conf. In this file, "unit" means a systemd unit.
 
-The first is whether a unit lacks processes whose death would end it, as a oneshot service or a target does.
-Only systemd can end such a unit, so a takeover has to wait for its stop timeout.
+The first is whether a unit lacks processes whose death would end it, as a oneshot service, a target or
+a container's unit does. Only systemd can end such a unit, so a takeover has to wait for its stop timeout.
 
 The second is whether such a unit only groups other units, its "parts". It stays active when they fail, so
 the health model reports its service as degraded.
@@ -15,7 +15,14 @@ from itertools import combinations
 
 from aisexec.config.types.cluster import Component
 from aisexec.config.types.unit_groups import SHOW_GROUP, parse_parts
-from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE, is_service, named_units, parse_unit_types
+from aisexec.config.types.unit_properties import (
+    SHOW_UNIT_TYPE,
+    is_service,
+    is_truncated,
+    named_units,
+    parse_containers,
+    parse_unit_types,
+)
 from aisexec.services.base.programs import Command, Ran
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.prober import PROBE_TIMEOUT, UNITS_PER_QUERY
@@ -30,6 +37,7 @@ class UnitTypes:
         self._on_answer = on_answer
         self._lacks_processes: dict[str, bool] = {}
         """Whether each unit lacks processes, by name. A service that is not installed here has no entry."""
+        self._containers: set[str] = set()
         self._type_requests: set[int] = set()
         """The request numbers of the unanswered queries for types."""
         self._parts_queue: dict[str, None] = {}
@@ -51,13 +59,16 @@ class UnitTypes:
     def alternatives(self, units: Iterable[str]) -> Iterator[frozenset[str]]:
         """Yield each value that `without_processes` may have on a node with these units, smallest first.
 
-        Any of the units that are not installed here may lack processes on that node.
+        Any of the units that are not installed here may lack processes on that node. A node of release 2.0.0
+        does not count the units of containers.
         """
         known = self.without_processes
         unknown = [unit for unit in units if unit not in self._lacks_processes]
         for count in range(len(unknown) + 1):
             for guess in combinations(unknown, count):
                 yield known.union(guess)
+                if self._containers:
+                    yield known.union(guess) - self._containers
 
     def read(self, units: Sequence[str]) -> None:
         """Ask about all units of amf.conf, and ignore the answers to earlier queries."""
@@ -103,7 +114,15 @@ class UnitTypes:
 
     def _on_types(self, services: list[str], result: Ran) -> None:
         self._type_requests.remove(result.number)
-        self._lacks_processes |= parse_unit_types(services, result.output)
+        if result.status or not is_truncated(services, result.output):
+            self._lacks_processes |= parse_unit_types(services, result.output)
+            self._containers.difference_update(services)
+            self._containers |= parse_containers(services, result.output)
+        elif len(services) == 1:
+            self._lacks_processes[services[0]] = True  # a wait is safe for any kind of unit
+        else:
+            self._query_types(services[::2])
+            self._query_types(services[1::2])
         self._queue_for_parts(services)
         self._on_answer()
 

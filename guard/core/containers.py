@@ -1,0 +1,104 @@
+"""Recognises the commands and systemd units that start and stop containers.
+
+A container runs in a cgroup of its engine, so it outlives the client that has started it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import takewhile
+from posixpath import basename
+from typing import Final, NamedTuple
+
+CLIENTS: Final = ("docker", "podman", "podman-remote", "nerdctl", "docker-compose", "podman-compose")
+_ENGINE_UNITS: Final = frozenset(
+    {
+        "docker.service", "docker.socket", "snap.docker.dockerd.service", "containerd.service",
+        "podman.service", "podman.socket",
+    }
+)  # fmt: skip
+_SHELLS: Final = ("sh", "bash", "dash")
+_WRAPPERS: Final = (*_SHELLS, "env", "nice", "ionice", "sudo", "runuser", "setpriv")
+_SEPARATORS: Final = (";", "&&", "||", "|", "&")
+_START_VERBS: Final = ("run", "start", "up")
+_OTHER_VERBS: Final = ("exec", "logs", "events", "wait", "attach", "build", "pull", "rm", "stop", "system")
+"""The subcommands that start no container, so that a later word `run` is only their argument."""
+
+_IN_CALLERS_CGROUP: Final = re.compile(r"(?:^| )--cgroups[= ](?:split|disabled)(?: |$)")
+"""With these options of podman-run(1), the container gets no cgroup elsewhere. Quadlet uses the first."""
+_REMOTE_OPTIONS: Final = ("--remote", "-r", "--url", "--connection", "-c")
+
+_STOPS: Final = ("ExecStop", "ExecStopPost")
+_REQUIRES: Final = ("Requires", "Requisite", "BindsTo")
+CONTAINER_PROPERTIES: Final = ("ExecStart", *_STOPS, *_REQUIRES)
+"""The properties of a unit that this module reads. Each command is one line of its property's value."""
+_COMMAND: Final = re.compile(r"\{ path=(.*?) ; argv\[\]=\S*(.*?) ; ignore_errors=")
+
+
+class Start(NamedTuple):
+    """A call of an engine's client that starts a container."""
+
+    client: Sequence[str]
+    """The words before the verb."""
+    verb: str
+    arguments: Sequence[str]
+
+    @property
+    def stays_in_cgroup(self) -> bool:
+        """True if the container lives in the cgroup of the caller, and dies with it."""
+        is_remote = any(word.partition("=")[0] in _REMOTE_OPTIONS for word in self.client)
+        is_local_podman = basename(self.client[0]) == "podman" and not is_remote
+        return is_local_podman and _IN_CALLERS_CGROUP.search(" ".join(self.arguments)) is not None
+
+
+def starts_in(command: Sequence[str]) -> Iterator[Start]:
+    """Yield the starts of containers in a command, including those in a shell's script."""
+    for words in _client_calls(command):
+        verb = next((word for word in words if word in (*_START_VERBS, *_OTHER_VERBS)), "")
+        if verb in _START_VERBS:
+            place = words.index(verb)
+            yield Start(words[:place], verb, words[place + 1 :])
+
+
+def stops_container(properties: Mapping[str, str]) -> bool:
+    """Return True if a unit has a container that only the unit's stop commands can end."""
+    stops = _commands(properties, *_STOPS)
+    starts = _starts_of(properties)
+    if not stops:
+        return False
+    if starts:
+        return not all(start.stays_in_cgroup for start in starts)
+    required = " ".join(properties.get(name, "") for name in _REQUIRES).split()
+    return any(map(_client_calls, stops)) or not _ENGINE_UNITS.isdisjoint(required)
+
+
+def unstopped_container(properties: Mapping[str, str]) -> Start | None:
+    """Return the start of a container that outlives its unit, because the unit has no stop command."""
+    outside = (start for start in _starts_of(properties) if not start.stays_in_cgroup)
+    return None if _commands(properties, *_STOPS) else next(outside, None)
+
+
+def _starts_of(properties: Mapping[str, str]) -> list[Start]:
+    return [start for command in _commands(properties, "ExecStart") for start in starts_in(command)]
+
+
+def _commands(properties: Mapping[str, str], *names: str) -> list[list[str]]:
+    """Return a unit's commands. systemctl does not quote, so an argument with spaces becomes several."""
+    found = (match for name in names for match in _COMMAND.finditer(properties.get(name, "")))
+    return [[match[1], *match[2].split()] for match in found]
+
+
+def _client_calls(command: Sequence[str]) -> list[list[str]]:
+    words = _unwrapped(command)
+    places = (place for place, word in enumerate(words) if basename(word) in CLIENTS)
+    return [list(takewhile(lambda word: word not in _SEPARATORS, words[place:])) for place in places]
+
+
+def _unwrapped(command: Sequence[str]) -> Sequence[str]:
+    """Return the words among which a client may be, including those of a shell's script."""
+    if basename(command[0]) not in _WRAPPERS:
+        return command if basename(command[0]) in CLIENTS else ()
+    if not any(basename(word) in _SHELLS for word in command):
+        return command
+    return [word.strip("\"'") for word in " ".join(command).replace(";", " ; ").split()]

@@ -1,0 +1,83 @@
+"""A takeover waits for the stop of a container's systemd unit, and for that unit only."""
+
+import pytest
+
+from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE
+from aisexec_tools.sim.guard.systemd import Systemd
+from tests.harness.failover import Failover
+
+STOP_TIMEOUT = 8
+SERVICES = f"""
+service shop {{
+nodes = beta gamma
+unit = shop
+stop = {STOP_TIMEOUT}s
+}}
+service web {{
+nodes = beta gamma
+unit = nginx
+}}
+"""
+
+
+def with_container(*names):
+    cluster = Failover(SERVICES)
+    for name in names:
+        unit = cluster.node(name).guard.kernel.systemd.unit("shop")
+        unit.stop_command = "/usr/bin/docker stop shop"
+        unit.stop_time = STOP_TIMEOUT - 2
+    cluster.start().pass_time(2)
+    return cluster
+
+
+def extra_wait_for_shop(cluster):
+    """Cut beta off, and return by how many seconds shop starts after web."""
+    predicted = {row.label: row.after / 1000 for row in cluster.what_if("beta")}
+    cluster.partition([2], [1, 3])
+    assert cluster.wait(lambda: "gamma" in cluster.running("web", "unit"), 60)
+    begin = cluster.now
+    assert cluster.wait(lambda: "gamma" in cluster.running("shop", "unit"), 60)
+    assert predicted["shop"] - predicted["web"] == pytest.approx(cluster.now - begin, abs=0.2)
+    return cluster.now - begin
+
+
+def kills(cluster, unit):
+    return cluster.node("beta").guard.kernel.systemd.unit(unit).kills
+
+
+def test_stop_command_is_not_killed_and_the_takeover_waits_for_it():
+    cluster = with_container("alpha", "beta", "gamma")
+    assert extra_wait_for_shop(cluster) == pytest.approx(STOP_TIMEOUT, abs=0.2)
+    assert (kills(cluster, "shop"), kills(cluster, "nginx")) == (0, 1)
+
+
+def test_lost_node_that_counts_no_container_delays_no_service():
+    """A node of release 2.0.0 announces the same times as beta does here."""
+    unchanged = [row.after for row in with_container().what_if("beta")]
+    cluster = with_container("alpha", "gamma")
+    assert [row.after for row in cluster.what_if("beta")] == unchanged
+    assert extra_wait_for_shop(cluster) == pytest.approx(0, abs=0.2)
+
+
+def test_nodes_that_count_no_container_wait_for_the_lost_nodes_own_time():
+    cluster = with_container("beta")
+    cluster.partition([2], [1, 3])
+    assert cluster.wait(lambda: "gamma" in cluster.running("shop", "unit"), 60)
+    assert cluster.node("beta").guard.kernel.systemd.unit("shop").state == "inactive"
+    assert kills(cluster, "shop") == 0
+
+
+def test_types_are_asked_for_again_if_the_guard_truncates_the_answer(monkeypatch):
+    systemctl = Systemd.systemctl
+
+    def show_last_unit(systemd, process):
+        if process.component == "copies=systemd" and len(process.argv) == len(SHOW_UNIT_TYPE) + 2:
+            process.argv = (*SHOW_UNIT_TYPE, process.argv[-1])
+            truncated.append(process)
+        systemctl(systemd, process)
+
+    truncated = []
+    monkeypatch.setattr(Systemd, "systemctl", show_last_unit)
+    cluster = with_container("alpha", "beta", "gamma")
+    assert truncated
+    assert extra_wait_for_shop(cluster) == pytest.approx(STOP_TIMEOUT, abs=0.2)

@@ -1,0 +1,92 @@
+"""Which systemd units of containers only systemd can end, and which are refused."""
+
+import pytest
+
+from aisexec.config.types.containers import unit_stop_advice
+from aisexec.config.types.unit_definition import UnitDefinition
+from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE, is_truncated, parse_unit_types
+from aisexec_guard.core.unit_members import SHOW, abridge, find_members, shows_kinds
+from aisexec_guard.protocol import OUTPUT_MAX
+
+DOCKER_RUN = "/usr/bin/docker run --rm --name web nginx"
+PODMAN_RM = "/usr/bin/podman rm -v -f -i --cidfile=/run/web.cid"
+QUADLET = "/usr/bin/podman run --name systemd-web --replace --rm --cgroups=split --sdnotify=conmon -d nginx"
+ROOT = "Id=-.slice\nActiveState=active\nControlGroup=/"
+
+
+def shown(start, stops=(), *, after_stop=(), requires=""):
+    """Return what systemd 252 shows of such a unit."""
+    commands = {"ExecStart": [start], "ExecStop": stops, "ExecStopPost": after_stop}
+    lines = [
+        f"{name}={{ path={command.split()[0]} ; argv[]={command} ; ignore_errors=no ; pid=0 ; status=0/0 }}"
+        for name, some in commands.items()
+        for command in some
+    ]
+    rest = ["Id=web.service", f"Requires=sysinit.target {requires}", "LoadState=loaded", "ActiveState=active"]
+    return "\n".join(["Type=simple", "RemainAfterExit=no", *lines, *rest])
+
+
+AWAITED = {
+    "docker": shown(DOCKER_RUN, ["/usr/bin/docker stop web"]),
+    "compose": shown("/usr/bin/docker compose up", ["/usr/bin/docker compose down"]),
+    "old compose": shown("/usr/local/bin/docker-compose up", ["/usr/local/bin/docker-compose stop"]),
+    "generated": shown("/usr/bin/podman start web", ["/usr/bin/podman stop -t 10 web"]),
+    "generated with --new": shown("/usr/bin/podman run --cgroups=no-conmon -d nginx", [PODMAN_RM]),
+    "quadlet for kube": shown("/usr/bin/podman kube play a", after_stop=["/usr/bin/podman kube down a"]),
+    "remote": shown(QUADLET.replace("podman", "podman --remote"), [PODMAN_RM]),
+    "second stop": shown("/opt/up", ["/usr/bin/nerdctl stop web", "/bin/true"]),
+    "shell with empty line": shown("/opt/up", ["/bin/sh -c sync\n\ndocker stop web"]),
+    "scripts": shown("/opt/up", ["/opt/down"], requires="docker.service"),
+    "stop script": shown(DOCKER_RUN, ["/opt/down"]),
+    "only after the stop": shown(DOCKER_RUN, after_stop=["/usr/bin/docker rm -f web"]),
+    "long": shown(f"{DOCKER_RUN} {'x' * OUTPUT_MAX}", ["/usr/bin/docker stop web"]),
+}
+KILLED = {
+    "quadlet": shown(QUADLET, [PODMAN_RM], after_stop=[PODMAN_RM]),
+    "split without a stop": shown("/usr/bin/podman run --cgroups split nginx"),
+    "nginx": shown("/usr/sbin/nginx", ["/sbin/start-stop-daemon --stop"]),
+    "user of the engine": shown("/usr/bin/traefik", requires="docker.service"),
+    "follower of a log": shown("/usr/bin/docker logs -f run"),
+    "file with the name": shown("/opt/up", ["/bin/rm -f /run/docker /run/a"]),
+    "long": shown(f"/usr/bin/java -cp {'x' * OUTPUT_MAX}", ["/bin/sh -c a\n\nb"], requires="a.mount " * 999),
+}
+REFUSED = {
+    DOCKER_RUN: 'ExecStop=-sh -c "/usr/bin/docker stop -t 5 web; /usr/bin/docker rm --force web"',
+    "/usr/bin/podman run nginx": "ExecStop=-/usr/bin/podman rm --force --ignore --time 5 web",
+    "/usr/bin/docker start -a kept": "ExecStop=-/usr/bin/docker stop -t 5 kept",
+    "/bin/sh -c cd /srv && docker compose up": "ExecStop=-docker compose stop",
+}
+
+
+@pytest.mark.parametrize(
+    ("output", "is_awaited"),
+    [pytest.param(text, True, id=name) for name, text in AWAITED.items()]
+    + [pytest.param(text, False, id=name) for name, text in KILLED.items()],
+)
+def test_guard_spares_the_units_for_which_the_other_nodes_wait(output, is_awaited):
+    for text in (output, abridge(output)[-OUTPUT_MAX:]):
+        assert parse_unit_types(["web"], text) == {"web": is_awaited}
+        assert not is_truncated(["web"], text)
+        (member,) = find_members("web", (), [f"{text}\n\n{ROOT}"])
+        assert member.needs_stop is is_awaited
+    assert UnitDefinition(output).unstopped_container is None
+
+
+@pytest.mark.parametrize(("start", "line"), REFUSED.items())
+def test_container_that_nothing_stops_is_found(start, line):
+    container = UnitDefinition(shown(start, requires="docker.service")).unstopped_container
+    assert f"add `{line}` to the unit" in unit_stop_advice(container, "web.service")
+    assert parse_unit_types(["web"], shown(start)) == {"web": False}
+
+
+def test_guard_abridges_the_queries_of_both_the_guard_and_the_daemon():
+    assert shows_kinds(SHOW)
+    assert shows_kinds(SHOW_UNIT_TYPE)
+    assert not shows_kinds(("systemctl", "show", "--property=ExecStart", "web"))
+
+
+def test_output_that_lacks_its_beginning_is_recognised():
+    output = AWAITED["docker"]
+    assert is_truncated(["web", "db"], output)
+    assert is_truncated(["web"], output[output.index("ExecStop") :])
+    assert not is_truncated(["web"], "")
