@@ -38,7 +38,7 @@ def pacemaker_handler(path: str) -> str:
 
 
 def lost_commits_risk(path: str, subject: str) -> str:
-    """Return why a primary would write on without its peer, or "". `subject` is a resource or a device."""
+    """Return why a primary would commit without its peer, or "". `subject` is a resource or a device."""
     common: list[Statement] = []
     resources: dict[str, list[Statement]] = {}
     for file in _files(path):
@@ -59,13 +59,49 @@ def lost_commits_risk(path: str, subject: str) -> str:
 
 def _risk(statements: list[Statement]) -> str:
     values = {words[0]: words[-1] for _, words in statements if len(words) > 1}
-    if values.get("quorum", "off") not in ("off", "0"):
+    hosts = _count_hosts(statements)
+    if protocol := _asynchronous_protocol(statements, hosts):
+        return f"has protocol {protocol}, which does not wait for the peer's disk"
+    quorum = values.get("quorum", "off")
+    has_quorum = quorum not in ("off", "0")
+    redundancy = values.get("quorum-minimum-redundancy", "off")
+    if has_quorum and (_is_majority(quorum, hosts) or _is_majority(redundancy, hosts)):
         return ""
     handler = values.get("fence-peer", "")
     if not handler or _HANDLER.search(handler):
-        return "has neither a fence-peer handler for aisexec nor quorum"
+        if not has_quorum:
+            return "has neither a fence-peer handler for aisexec nor quorum"
+        return f"has `quorum {quorum};`, which is no majority of its nodes"
     # Only this policy holds the writes back until the handler has succeeded.
     return "" if values.get("fencing") == "resource-and-stonith" else "lacks `fencing resource-and-stonith;`"
+
+
+def _count_hosts(statements: list[Statement]) -> int:
+    """Return the number of a resource's nodes, which is at least two."""
+    sections = {section for around, _ in statements for section in around}
+    hosts = {section for section in sections if section[:1] in (("on",), ("floating",))}
+    hosts |= {tuple(words) for _, words in statements if words[0] == "floating"}
+    return max(2, len(hosts))
+
+
+def _is_majority(setting: str, hosts: int) -> bool:
+    return 2 * int(setting[:9]) > hosts if setting.isdecimal() else setting != "off"
+
+
+def _asynchronous_protocol(statements: list[Statement], hosts: int) -> str:
+    """Return A or B if no connection has protocol C. A further one may lead to a remote site."""
+    default = "C"
+    of_connections = []
+    for sections, words in statements:
+        kinds = {word for section in sections for word in section[:1]}
+        if "stacked-on-top-of" in kinds:  # the lower resource mirrors the disk within the cluster
+            return ""
+        if words[0] == "protocol" and kinds.isdisjoint(("connection", "connection-mesh")):
+            default = words[-1].upper()
+        elif words[0] == "protocol":
+            of_connections.append(words[-1].upper())
+    protocols = of_connections if of_connections and hosts == 2 else [*of_connections, default]
+    return "" if "C" in protocols else protocols[0]
 
 
 def _devices(resource: str, statements: list[Statement], wanted: str) -> Iterator[str]:

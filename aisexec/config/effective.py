@@ -110,6 +110,7 @@ def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Pr
         derived=tuple(timing.derived.values()),
         warnings=tuple(str(problem) for problem in found if problem.warning),
         peer_names=peer_names,
+        disks=tuple(problems.disks),
     )
     return result, found
 

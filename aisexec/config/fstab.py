@@ -17,9 +17,8 @@ from aisexec_ipc.structure import NamedTuple
 
 FSTAB: Final = "/etc/fstab"
 
-_STARTING_OPTIONS: Final = (
-    "x-systemd.automount", "comment=systemd.automount", "x-systemd.wanted-by=", "x-systemd.required-by=",
-)  # fmt: skip
+AUTOMOUNT_OPTIONS: Final = ("x-systemd.automount", "comment=systemd.automount")
+_STARTING_OPTIONS: Final = (*AUTOMOUNT_OPTIONS, "x-systemd.wanted-by=", "x-systemd.required-by=")
 """The options with which systemd mounts a file system in spite of noauto."""
 
 _REQUIRING_OPTIONS: Final = (
@@ -113,13 +112,14 @@ class Fstab:
         if step.kind == "zfs" and not step.directory:  # the step imports a whole pool
             return line.kind == "zfs" and line.device.partition("/")[0] == step.device
         is_placeholder = "/" not in step.device and not _is_local(step)  # such as tmpfs or none
-        return not is_placeholder and self._device(line) == self._device(step)
+        return not is_placeholder and self.device_name(line) == self.device_name(step)
 
     def _directory(self, source: Source) -> str:
         # The mount point of a network file system is not looked up, because its server may be down.
         return self._resolve(source.directory) if _is_local(source) else os.path.normpath(source.directory)
 
-    def _device(self, source: Source) -> str:
+    def device_name(self, source: Source) -> str:
+        """Return the one name that all spellings of a source's device have on this node."""
         path = device_path(source.device)
         if not (_is_local(source) and path.startswith("/")):
             return path

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from aisexec.config.file_systems import DRBD_DEVICES
+from aisexec.config.fstab import AUTOMOUNT_OPTIONS
 from aisexec.config.machine import Machine
 from aisexec.config.required_disks import RequiredDisk
 from aisexec.config.types.containers import unit_stop_advice
@@ -24,11 +25,13 @@ _FOR_BOOT: Final = ("auto", "noauto", "nofail", "defaults")
 _FOR_SYSTEMD: Final = ("x-systemd.", "comment=")
 
 
-def find_hazards(wanted: Prerequisite, machine: Machine) -> Iterator[Unmet]:
+def find_hazards(wanted: Prerequisite, machine: Machine, *, is_periodic: bool) -> Iterator[Unmet]:
     """Yield the hazards of one prerequisite. Each text fits into the status, unless its paths are long."""
     match wanted.need:
         case Need.NO_HIDDEN_DISK:
-            yield from _hidden_disks(wanted, machine)
+            yield from _hidden_disks(wanted, machine, is_periodic=is_periodic)
+        case Need.ONE_DISK_NAME:
+            yield from _second_names(wanted.words, machine)
         case Need.NO_COPIED_DISK:
             unit, *written = wanted.words
             yield from _copied_disk(machine.source_of_mount(unit) if unit else Source(*written), machine)
@@ -49,22 +52,64 @@ def find_hazards(wanted: Prerequisite, machine: Machine) -> Iterator[Unmet]:
             yield Unmet(problem, f"{remedy} the daemons")
 
 
-def _hidden_disks(wanted: Prerequisite, machine: Machine) -> Iterator[Unmet]:
-    unit, has_copies = wanted.words
+def _without_step(unit: str, mounted: Sequence[str], machine: Machine) -> Iterator[RequiredDisk]:
     for disk in machine.required_disks(unit):
+        if not (is_step(disk.source, mounted) or is_step(disk.source, list(map(machine.real_path, mounted)))):
+            yield disk
+
+
+def _automount_option(source: Source) -> str:
+    """Return the option that delays a mount until its first use, or "". A shared disk's line has noauto."""
+    options = source.options.split(",")
+    return "" if "noauto" in options else next((one for one in options if one in AUTOMOUNT_OPTIONS), "")
+
+
+def automounted_disks(unit: str, mounted: Sequence[str], machine: Machine) -> Iterator[tuple[Source, str]]:
+    """Yield the required disks that are probably local, each with the remedy in case that it is shared."""
+    for disk in _without_step(unit, mounted, machine):
+        if option := _automount_option(disk.source):
+            step = _step_for(disk, machine)
+            yield disk.source, f"add `{step}` above the unit, and replace {option} with noauto in /etc/fstab"
+
+
+def _hidden_disks(wanted: Prerequisite, machine: Machine, *, is_periodic: bool) -> Iterator[Unmet]:
+    unit, has_copies = wanted.words
+    for disk in _without_step(unit, wanted.disks, machine):
         source = disk.source
-        if is_step(source, wanted.disks) or is_step(source, list(map(machine.real_path, wanted.disks))):
+        option = _automount_option(source)
+        if option and not is_periodic:  # the check compares the nodes' `automounted_disks`
             continue
         found = machine.probe_file_system(source.device)
         if found.kind in HARMLESS_TYPES:
             continue
+        local = f"if the disk is local, remove {option} from /etc/fstab" if option else _LOCAL_DISK
         if has_copies:
             problem = f"{unit} requires {source.directory}, so each copy mounts {_single_node(source)}"
-            yield Unmet(problem, _remedy_for_copies(source), uuid=found.uuid)
+            yield Unmet(problem, _remedy_for_copies(source, local), uuid=found.uuid)
         else:
             problem = f"{unit} requires the disk on {source.directory}, which a move would mount on two nodes"
-            remedy = f"add `{_step_for(disk, machine)}` above the unit; {_LOCAL_DISK}"
-            yield Unmet(problem, remedy, uuid=found.uuid)
+            yield Unmet(problem, f"add `{_step_for(disk, machine)}` above the unit; {local}", uuid=found.uuid)
+
+
+def _second_names(words: Sequence[str], machine: Machine) -> Iterator[Unmet]:
+    """Yield the services that mount a step's disk under another name."""
+
+    def source(unit: str, device: str) -> Source:
+        return machine.source_of_mount(unit) if unit else Source(device, "", "", "")
+
+    own = source(*words[:2])
+    if not own.is_exclusive or machine.fstab is None:
+        return
+    name = machine.fstab.device_name(own)
+    identity = machine.identify_disk(own.device)
+    for place in range(2, len(words), 3):
+        service, unit, device = words[place : place + 3]
+        other = source(unit, device)
+        if not other.is_exclusive:
+            continue
+        if machine.fstab.device_name(other) == name or identity.is_same(machine.identify_disk(other.device)):
+            problem = f"{own.device} is the disk that {service} mounts as {unit or device}"
+            yield Unmet(problem, "mount it in one service only, and let the other run `with` that one")
 
 
 def _step_for(disk: RequiredDisk, machine: Machine) -> str:
@@ -91,20 +136,23 @@ def _single_node(source: Source) -> str:
     return f"{source.device}, which destroys its files if the nodes share that disk"
 
 
-def _remedy_for_copies(source: Source) -> str:
+def _remedy_for_copies(source: Source, local: str = f"{_LOCAL_DISK}, and needs no step") -> str:
     other = "name its type if it is gfs2 or ocfs2" if source.kind in ("", "auto") else "use gfs2"
-    return f"run one copy with `copies = 1`, or {other}; {_LOCAL_DISK}, and needs no step"
+    return f"run one copy with `copies = 1`, or {other}; {local}"
 
 
 def _unprotected_drbd(wanted: Prerequisite, machine: Machine) -> Iterator[Unmet]:
     path, resource, unit, device = wanted.words
-    if not resource:
-        device = device_path(machine.source_of_mount(unit).device if unit else device)
-        if device.startswith("/dev/") and not device.startswith(DRBD_DEVICES):
-            device = machine.real_path(device)
-        if not device.startswith(DRBD_DEVICES):
-            return
-    if lack := machine.drbd_risk(path, resource or device):
+    subjects = [resource] if resource else _drbd_devices(unit, device, machine)
+    if lack := next(filter(None, (machine.drbd_risk(path, subject) for subject in subjects)), ""):
         problem = f"a failover can lose committed writes, because {lack}"
-        remedy = "give DRBD a fence handler or quorum (docs/operating/storage.md)"
+        remedy = "give DRBD protocol C, and a fence handler or quorum (docs/operating/storage.md)"
         yield Unmet(problem, f"{remedy}, or add `accept_lost_commits = yes` to the service")
+
+
+def _drbd_devices(unit: str, device: str, machine: Machine) -> Sequence[str]:
+    """Return the DRBD device that a mount unit or a device is, or else those beneath it."""
+    device = device_path(machine.source_of_mount(unit).device if unit else device)
+    if device.startswith("/dev/") and not device.startswith(DRBD_DEVICES):
+        device = machine.real_path(device)
+    return [device] if device.startswith(DRBD_DEVICES) else machine.drbd_beneath(device)

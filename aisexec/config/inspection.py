@@ -12,6 +12,7 @@ from dataclasses import replace
 from functools import cache, partial
 from typing import Final
 
+from aisexec.config.block_devices import drbd_beneath, identify
 from aisexec.config.drbd import lost_commits_risk
 from aisexec.config.file_systems import probe_file_system
 from aisexec.config.fstab import FSTAB, Fstab
@@ -80,7 +81,7 @@ class Inspection:
             case Need.NO_FSTAB_LINE if machine.fstab is not None:
                 yield from self._check_fstab(machine.fstab, wanted)
             case _:
-                yield from find_hazards(wanted, machine)
+                yield from find_hazards(wanted, machine, is_periodic=self._is_periodic)
 
     # What a boot would start.
 
@@ -176,8 +177,15 @@ def resolve_device(path: str) -> str:
 
 def with_slow_checks(machine: Machine, fstab: Fstab) -> Machine:
     """Return a machine that makes the slow checks which need no systemd."""
-    probe, risk = cache(probe_file_system), cache(lost_commits_risk)
-    return replace(machine, is_searched=True, fstab=fstab, probe_file_system=probe, drbd_risk=risk)
+    return replace(
+        machine,
+        is_searched=True,
+        fstab=fstab,
+        probe_file_system=cache(probe_file_system),
+        identify_disk=cache(identify),
+        drbd_beneath=cache(drbd_beneath),
+        drbd_risk=cache(lost_commits_risk),
+    )
 
 
 def with_units(machine: Machine, units: UnitInspection) -> Machine:
@@ -185,8 +193,8 @@ def with_units(machine: Machine, units: UnitInspection) -> Machine:
     disks = RequiredDisks(units, machine.fstab or Fstab(os.devnull))
     return replace(
         machine,
-        required_disks=disks.of_unit,
-        source_of_mount=disks.source_of,
+        required_disks=cache(disks.of_unit),
+        source_of_mount=cache(disks.source_of),
         unstopped_container=lambda unit: units.definition(unit).unstopped_container,
         show_units_soon=units.prefetch,
         unit_problem=partial(unit_problem, directories=units.directories),

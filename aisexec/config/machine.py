@@ -20,6 +20,7 @@ from aisexec.config.keyfile import KeyFileError, exposure, read_key
 from aisexec.config.limits import KEY_SIZE_MIN
 from aisexec.config.resolver import IPAddress, Resolver
 from aisexec.config.types.cluster import OCF_ROOT, Component
+from aisexec.config.types.disk_identity import DiskIdentity
 from aisexec.config.types.disks import Source
 from aisexec.config.types.expiry import Expiry
 from aisexec.config.types.mount_units import SHOW_MOUNT, MountKind, parse_mount_kinds
@@ -215,6 +216,10 @@ class Machine:
     source_of_mount: Callable[[str], Source] = lambda unit: Source("", "", "", "")
     """Returns what a mount unit mounts. The fields are empty if that is unknown."""
     probe_file_system: Callable[[str], FileSystem] = lambda device: FileSystem()
+    identify_disk: Callable[[str], DiskIdentity] = lambda device: DiskIdentity()
+    """Returns the identity of a device without its UUID. It is empty if not searched."""
+    drbd_beneath: Callable[[str], Sequence[str]] = lambda device: ()
+    """Returns the DRBD devices on which a volume lies, or nothing if not searched."""
     drbd_risk: Callable[[str, str], str] = lambda path, subject: ""
     """As `drbd.lost_commits_risk`, or "" if not searched."""
 

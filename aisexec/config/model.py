@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from aisexec.config.types.cluster import NOTHING, Cluster
+from aisexec.config.types.disk_identity import DiskUse
 from aisexec.config.types.options import Principals, Right
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.net.knet.settings import KnetSettings
@@ -128,4 +129,6 @@ class Effective:
     derived: tuple[Derived, ...] = ()
     """Every Totem timeout and constant, with its source."""
     warnings: tuple[str, ...] = ()
+    disks: tuple[DiskUse, ...] = ()
+    """The disks that the services mount on this node, if the check has searched for them."""
     peer_names: tuple[PeerName, ...] = ()

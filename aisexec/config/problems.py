@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from aisexec.config.types.disk_identity import DiskUse
 from aisexec.config.types.findings import Finding, Hazard
 from aisexec.exit_codes import ExitCode
 from aisexec_ipc.structure import NamedTuple
@@ -60,6 +61,8 @@ class Problems:
 
     def __init__(self) -> None:
         self.found: list[Problem] = []
+        self.disks: list[DiskUse] = []
+        """The disks whose problems show only in a comparison with those of the other nodes."""
 
     def error(
         self,

@@ -217,6 +217,7 @@ class Reloader:
         at_once = tuple(change.finding() for change in found if not change.effect.is_warning)
         acceptable: dict[Finding | str, str] = {one.finding(): one.key for one in loaded.warnings if one.key}
         new = Reconfiguration(config.totem, options, keys, world, {}, tuple(warnings), at_once, acceptable)
+        new = replace(new, disks=config.disks)
         return ConfigResult((), replace(new, compared=compared_settings(loaded, config, new)))
 
     def _changes(self, before: Loaded, after: Loaded) -> list[Change]:

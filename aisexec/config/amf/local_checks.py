@@ -9,12 +9,14 @@ from aisexec.config.amf.building import Builder, suggest
 from aisexec.config.amf.grammar import Item
 from aisexec.config.amf.pacemaker_only import check_agent, check_drbd
 from aisexec.config.amf.parameters import can_be_promoted, read_parameters
+from aisexec.config.disk_uses import list_disk_uses
 from aisexec.config.inspection import Inspection
-from aisexec.config.problems import Problem
+from aisexec.config.problems import Problem, Where
 from aisexec.config.types.cluster import META, NODE_LIST, Cluster, Component, Group, Kind, Node
+from aisexec.config.types.disk_identity import UNCOMPARED, doubt_about
 from aisexec.config.types.disks import is_kernel_name, mount_unit_of, source_of
 from aisexec.config.types.findings import Hazard
-from aisexec.config.types.hazards import DISK_NEEDS, list_hazards
+from aisexec.config.types.hazards import DISK_NEEDS, list_disk_conflicts, list_hazards
 from aisexec.config.types.prerequisites import (
     VALIDATE,
     Need,
@@ -51,8 +53,10 @@ def check_hazards(cluster: Cluster, builder: Builder, *, has_provider: bool) -> 
     if not builder.machine.is_searched:
         return
     inspection = Inspection(builder.machine)
+    conflicts = list_disk_conflicts(cluster, builder.here)
     for unit in (unit for unit in cluster.units if unit.nodeid == builder.here):
-        for (step, _), wanted in list_hazards(cluster, unit, has_provider=has_provider):
+        listed = list_hazards(cluster, unit, has_provider=has_provider)
+        for (step, _), wanted in (*listed, *conflicts.get(unit.number, ())):
             if (lines := builder.local_lines.get(step.name)) is None:  # it is no `service` block
                 continue
             for unmet in inspection.unmet(wanted):
@@ -60,6 +64,18 @@ def check_hazards(cluster: Cluster, builder: Builder, *, has_provider: bool) -> 
                 what = f"service {hazard.service} is unsafe: {unmet.problem}"
                 problem = Problem(lines[""].where, what, unmet.remedy, warning=True, hazard=hazard)
                 builder.problems.found.append(problem)
+    _note_disks(cluster, builder)
+
+
+def _note_disks(cluster: Cluster, builder: Builder) -> None:
+    """Record this node's disks, and warn of those that only a comparison with other nodes can judge."""
+    places = {name: lines[""].where for name, lines in builder.local_lines.items()}
+    problems = builder.problems
+    problems.disks = list_disk_uses(cluster, builder.here, builder.machine, places)
+    for use in (use for use in problems.disks if use.remedy):
+        write = "make sure that they do not, because their disks have not been compared"
+        where = Where(use.file, use.line)
+        problems.found.append(Problem(where, doubt_about(use), write, warning=True, hazard=UNCOMPARED))
 
 
 def _as_problem(item: Item, wanted: Prerequisite, unmet: Unmet) -> Problem:

@@ -14,6 +14,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import ALL, Cluster, Component, Group, Kind, Unit
 from aisexec.config.types.containers import stop_advice
+from aisexec.config.types.disk_identity import UNCOMPARED, moving_disks
 from aisexec.config.types.disks import Source, may_be_disk, mount_unit_of, pool_of, source_of
 from aisexec.config.types.findings import Hazard
 from aisexec.config.types.options import ExecutiveOptions
@@ -24,7 +25,8 @@ DISK_NEEDS: Final = (Need.NO_HIDDEN_DISK, Need.NO_COPIED_DISK)
 """The hazards that vanish if each node has a file system of its own."""
 
 HAZARD_NEEDS: Final = (
-    *DISK_NEEDS, Need.STOP_COMMAND, Need.STOPPED_CONTAINER, Need.QUORUM_PROVIDER, Need.PROTECTED_DRBD,
+    *DISK_NEEDS, Need.ONE_DISK_NAME, Need.STOP_COMMAND, Need.STOPPED_CONTAINER, Need.QUORUM_PROVIDER,
+    Need.PROTECTED_DRBD,
 )  # fmt: skip
 
 DRBD_CONF: Final = "/etc/drbd.conf"
@@ -55,6 +57,17 @@ def list_hazards(cluster: Cluster, unit: Unit, *, has_provider: bool) -> Listed:
     if not has_provider and not runs_everywhere:
         first = next(step for step in unit.components if step.kind is not Kind.CLEANUP)
         yield Origin(first), Prerequisite(Need.QUORUM_PROVIDER, ("",))
+
+
+def list_disk_conflicts(cluster: Cluster, nodeid: int) -> dict[int, list[tuple[Origin, Prerequisite]]]:
+    """Return by unit what must be true so that no two services of a node spell one disk in two ways.
+
+    It is no part of `list_hazards`, because a new service's disk is no change of all the other services.
+    """
+    found: dict[int, list[tuple[Origin, Prerequisite]]] = {}
+    for unit, step, words in moving_disks(cluster, nodeid):
+        found.setdefault(unit.number, []).append((Origin(step), Prerequisite(Need.ONE_DISK_NAME, words)))
+    return found
 
 
 def _for_disks(cluster: Cluster, unit: Unit) -> Listed:
@@ -139,7 +152,7 @@ def _steps_beside(cluster: Cluster, unit: Unit) -> list[Component]:
 def touched_services(old: ExecutiveOptions, new: ExecutiveOptions, hazards: Iterable[Hazard]) -> set[str]:
     """Return those of the hazards' services that a change edits, or exposes to a further hazard."""
     before = {group.label: group for group in old.amf.groups}
-    names = {hazard.service for hazard in hazards}
+    names = {hazard.service for hazard in hazards if hazard != UNCOMPARED}
     after = {group.label: group for group in new.amf.groups}
     return {name for name in names if name not in before or _differs(old, before[name], new, after[name])}
 

@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import Final
 
 from aisexec.config.types.cluster import NOTHING, Cluster
+from aisexec.config.types.disk_identity import DiskUse
 from aisexec.config.types.findings import Finding, Findings
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import Value
@@ -131,6 +132,8 @@ class Reconfiguration:
     """The changed keys of corosync.conf that take effect at once."""
     acceptable: Mapping[Finding | str, str] = field(default_factory=dict)
     """The warnings that `--allow-missing` accepts for the start checks, each with its key."""
+    disks: tuple[DiskUse, ...] = ()
+    """The disks that the services mount on this node, if the check has searched for them."""
 
 
 @dataclass(frozen=True, slots=True)

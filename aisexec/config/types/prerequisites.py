@@ -46,6 +46,8 @@ class Need(StrEnum):
     """A unit requires no exclusive disk besides `disks`. The second word is set if it has several copies."""
     NO_COPIED_DISK = "no copied disk"
     """A step of several copies mounts no exclusive disk. The words are its mount unit and its source."""
+    ONE_DISK_NAME = "one disk name"
+    """No other service mounts a step's disk. `moving_disks` yields the words."""
     STOP_COMMAND = "stop command"
     """A container has a stop command. It is listed only if that is missing.
 

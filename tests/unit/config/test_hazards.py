@@ -45,6 +45,11 @@ CONTAINER = "run = docker run --name web nginx"
 RESOURCE = "resource r0 { device /dev/drbd0; disk /dev/sda1; OPTIONS }"
 HANDLER = 'handlers { fence-peer "/bin/fence it"; }'
 POLICY = "net { fencing resource-and-stonith; }"
+MAJORITY = "options { quorum majority; }"
+
+
+def hosts(count):
+    return " ".join(f"on node{number} {{ node-id {number}; }}" for number in range(count))
 
 
 class Node:
@@ -111,7 +116,7 @@ def advised_line(problem):
     [
         (DATABASE, f"{DATA} noauto", f"mount = {DATA}"),
         (DATABASE, f"{DATA} noatime,noauto,x-systemd.device-timeout=9 0 0", f"mount = {DATA} noatime"),
-        (DATABASE, f"{DATA} x-systemd.automount", f"mount = {DATA}"),
+        (DATABASE, f"{DATA} noauto,x-systemd.automount", f"mount = {DATA}"),
         (DATABASE, "UUID=1 /var/lib auto noauto", "mount = UUID=1 /var/lib auto"),
         (DATABASE, r"LABEL=a\040b /var/lib ext4 noauto", "unit = var-lib.mount"),
         ("unit = shop.target", f"{DATA} noauto", f"mount = {DATA}"),
@@ -154,7 +159,6 @@ def test_disk_that_a_unit_requires_needs_a_step(node, lines, fstab, advised):
         (f"{COPIES}\nnodes = 192.0.2.1", ""),
         (f"{COPIES} ro", ""),
         ("copies = all\nmount = /dev/a /srv gfs2\nmount = nas:/a /mnt nfs\nmount = tmpfs /run/a tmpfs", ""),
-        ("mount = /dev/a /srv ext4\nagent = ocf:heartbeat:pgsql\nstandby = all", ""),
         ("run = docker exec web run", ""),
         ("run = podman system service", ""),
         ("run = /bin/report docker run", ""),
@@ -306,6 +310,18 @@ def test_examples_have_no_hazard(node):
         ("", HANDLER, "lacks `fencing resource-and-stonith;`"),
         ("", f"{HANDLER} disk {{ fencing resource-only; }}", "lacks"),
         ('} ; { {"', "", "does not define"),
+        ("", "options { quorum 1; }", "no majority"),
+        ("", "options { quorum 2; }", ""),
+        ("", f"options {{ quorum 2; }} {hosts(3)}", ""),
+        ("", f"options {{ quorum 2; }} {hosts(4)}", "no majority"),
+        ("", "options { quorum 1; quorum-minimum-redundancy 2; }", ""),
+        ("", f"options {{ quorum 1; }} {HANDLER} {POLICY}", ""),
+        ("", f"protocol A; {HANDLER} {POLICY}", "has protocol A"),
+        ("common { net { protocol B; } }", MAJORITY, "has protocol B"),
+        ("common { net { protocol A; } }", f"{MAJORITY} net {{ protocol c; }}", ""),
+        ("", f"{MAJORITY} {hosts(2)} connection {{ net {{ protocol A; }} }}", "has protocol A"),
+        ("", f"{MAJORITY} {hosts(3)} connection {{ net {{ protocol A; }} }}", ""),
+        ("", f"{MAJORITY} protocol A; stacked-on-top-of lower {{ device minor 10; }}", ""),
     ],
 )
 def test_drbd_is_protected_by_a_blocking_handler_or_by_quorum(tmp_path, before, options, risk):

@@ -11,6 +11,7 @@ from aisexec.services.configuration.distribution.messages import (
     Change,
     Commit,
     Copy,
+    Disks,
     Installed,
     Offer,
     Propose,
@@ -22,7 +23,7 @@ from aisexec.services.configuration.distribution.messages import (
 
 T = TypeVar("T")
 
-FUNCTIONS: Final[tuple[type, ...]] = (Propose, Verdict, Commit, Installed, Offer, Want, Copy)
+FUNCTIONS: Final[tuple[type, ...]] = (Propose, Verdict, Commit, Installed, Offer, Want, Copy, Disks)
 """The messages between nodes, by function number."""
 
 REQUESTS: Final[tuple[type, ...]] = (Query, Change, UseQuery)

@@ -35,7 +35,7 @@ from aisexec.config.types.options import (
     Reconfiguration,
 )
 from aisexec.services.base.accepted import accept, load_accepted, needed_keys
-from aisexec.services.base.messages import EXEC_HEADER
+from aisexec.services.base.messages import EXEC_HEADER, LEVEL_2_1_0
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.configuration.definitions.comparison import pack_summary, summarise
@@ -55,6 +55,7 @@ from aisexec.services.configuration.distribution.messages import (
     Change,
     Commit,
     Copy,
+    Disks,
     File,
     Held,
     Installed,
@@ -252,6 +253,7 @@ class Distribution(Service):
     def messages(self) -> Mapping[int, Message]:
         handlers: dict[type, Callable[[int, Any], None]] = {
             Propose: self._on_propose,
+            Disks: self._on_disks,
             Verdict: self._on_verdict,
             Commit: self._on_commit,
             Installed: self._on_installed,
@@ -317,6 +319,8 @@ class Distribution(Service):
         if self._accepts_findings(proposal.message, good):
             warnings, proposal.accepts = self._findings_to_accept(replace(good, warnings=warnings))
         errors, warnings, changes = map(self._sendable, (errors, warnings, good.changes))
+        if good.disks and context.protocol_level >= LEVEL_2_1_0:
+            self._send(Disks(proposer, serial, good.disks))
         self._send(Verdict(proposer, serial, errors, warnings, changes, summary, generation))
 
     def _accepts_findings(self, message: Propose, new: Reconfiguration) -> bool:
@@ -346,6 +350,10 @@ class Distribution(Service):
         ]
         more = len(findings) - len(kept)
         return (*kept, *([f"and {more} more"] if more else []))
+
+    def _on_disks(self, sender: int, message: Disks) -> None:
+        if self._round is not None and message.proposer == self.context.nodeid:
+            self._round.on_disks(sender, message)
 
     def _on_verdict(self, sender: int, message: Verdict) -> None:
         own = self._proposals.get(self.context.nodeid)

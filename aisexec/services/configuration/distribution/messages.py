@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final
 
+from aisexec.config.types.disk_identity import DiskUse
 from aisexec.config.types.findings import Findings
 from aisexec.config.types.options import KeyFile
 from aisexec_ipc.structure import NamedTuple
@@ -58,6 +59,14 @@ class Verdict(NamedTuple):
     """The settings that all nodes must share, as in a reload."""
     generation: int = 0
     """The highest generation that the member knows."""
+
+
+class Disks(NamedTuple):
+    """The disks that a member would mount under a proposal. It precedes the verdict, from LEVEL_2_1_0 on."""
+
+    proposer: int
+    serial: int
+    uses: tuple[DiskUse, ...]
 
 
 class Commit(NamedTuple):

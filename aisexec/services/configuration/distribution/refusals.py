@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from aisexec.config.types.cluster import Cluster
+from aisexec.config.types.disk_identity import UNCOMPARED, DiskUse, compare_disks
 from aisexec.config.types.findings import Finding, Findings, Hazard
 from aisexec.config.types.hazards import services_with_own_disks, touched_services
 from aisexec.config.types.options import ExecutiveOptions
+from aisexec.services.configuration.distribution.limits import REPORT_LINES_MAX
 from aisexec.services.configuration.distribution.messages import Verdict
 
 
@@ -25,6 +27,27 @@ def refuse_hazards(
         else:
             warnings.append(finding)
     return tuple(errors), tuple(warnings)
+
+
+def with_compared_disks(
+    verdicts: Mapping[int, Verdict],
+    disks: Mapping[int, Sequence[DiskUse]],
+    old: ExecutiveOptions,
+    new: ExecutiveOptions,
+) -> dict[int, Verdict]:
+    """Replace the members' doubts about their disks with what a comparison of those disks shows."""
+    found: dict[int, dict[Finding, None]] = {}
+    for nodeid, finding in compare_disks(new.amf, disks, new.names):
+        found.setdefault(nodeid, {})[finding] = None
+    compared = dict(verdicts)
+    for nodeid in disks.keys() & verdicts.keys():
+        verdict = verdicts[nodeid]
+        errors, warnings = refuse_hazards(old, new, tuple(found.get(nodeid, ())))
+        kept = tuple(one for one in verdict.warnings if _hazards((one,)) != [UNCOMPARED])
+        compared[nodeid] = verdict._replace(
+            errors=verdict.errors + errors[:REPORT_LINES_MAX], warnings=kept + warnings[:REPORT_LINES_MAX]
+        )
+    return compared
 
 
 def without_own_disks(verdicts: Mapping[int, Verdict], cluster: Cluster) -> dict[int, Verdict]:

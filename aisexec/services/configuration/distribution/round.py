@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from enum import Enum, auto
 from typing import Final
 
+from aisexec.config.types.disk_identity import DiskUse
 from aisexec.config.types.options import FILE_NAMES, ExecutiveOptions, Reconfiguration
 from aisexec.services.base.service import Context
 from aisexec.services.configuration.definitions import connectivity
@@ -15,6 +16,7 @@ from aisexec.services.configuration.distribution import preview
 from aisexec.services.configuration.distribution.limits import APPLY_TIMEOUT
 from aisexec.services.configuration.distribution.messages import (
     Commit,
+    Disks,
     File,
     Installed,
     NodeReport,
@@ -23,7 +25,7 @@ from aisexec.services.configuration.distribution.messages import (
     Result,
     Verdict,
 )
-from aisexec.services.configuration.distribution.refusals import without_own_disks
+from aisexec.services.configuration.distribution.refusals import with_compared_disks, without_own_disks
 
 VOTE_POLL: Final = 0.02
 """The seconds between two tests of whether the new service definitions are in use."""
@@ -83,10 +85,16 @@ class Round:
         self._waiting = set(context.members)
         """The members whose verdict, or later whose installation, is outstanding."""
         self._verdicts: dict[int, Verdict] = {}
+        self._disks: dict[int, tuple[DiskUse, ...]] = {}
         self._generation = 0
         self._problems: list[str] = []
         self._outcome = Outcome(Result.REFUSED)
         self._alarm = context.call_later(APPLY_TIMEOUT, self._on_timeout)
+
+    def on_disks(self, sender: int, message: Disks) -> None:
+        """Record the disks of a member."""
+        if message.serial == self._proposal.serial and sender in self._waiting:
+            self._disks[sender] = message.uses
 
     def on_verdict(self, sender: int, verdict: Verdict, checked: Reconfiguration | None) -> None:
         """Record a verdict, and decide after the last. `checked` is the proposal's result on this node."""
@@ -102,6 +110,8 @@ class Round:
 
     def _decide(self, new: Reconfiguration | None) -> None:
         context, verdicts = self._context, dict(sorted(self._verdicts.items()))
+        if new is not None and self._disks:
+            verdicts = with_compared_disks(verdicts, self._disks, context.options, new.options)
         verdicts = without_own_disks(verdicts, (context.options if new is None else new.options).amf)
         named = zip(node_names(context, verdicts), verdicts.values(), strict=True)
         reports = tuple(

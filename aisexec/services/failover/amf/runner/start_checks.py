@@ -26,7 +26,7 @@ from functools import partial
 from typing import Final
 
 from aisexec.config.types.cluster import Cluster
-from aisexec.config.types.hazards import DISK_NEEDS, HAZARD_NEEDS, list_hazards
+from aisexec.config.types.hazards import DISK_NEEDS, HAZARD_NEEDS, list_disk_conflicts, list_hazards
 from aisexec.config.types.prerequisites import (
     BOOT_NEEDS,
     VALIDATE,
@@ -128,7 +128,9 @@ class StartChecks:
             cluster, context = self._host.table.cluster, self._host.context
             self._of_unit = prerequisites(cluster, context.nodeid)
             has_provider = context.options.votequorum
+            conflicts = list_disk_conflicts(cluster, context.nodeid)
             for number, some in self._of_unit.items():
+                some[:0] = [wanted for _, wanted in conflicts.get(number, ())]
                 hazards = list_hazards(cluster, cluster.units[number], has_provider=has_provider)
                 some[:0] = [wanted for _, wanted in hazards]  # a unit shows only its first finding
         return self._of_unit
