@@ -29,7 +29,7 @@ SHARED = {
     "aisexec.version",
 }
 
-UNIT_DEFINITION = {"aisexec_guard.core.unit_members", "aisexec_guard.core.unit_names"}
+UNIT_DEFINITION = {f"aisexec_guard.core.{name}" for name in ("containers", "unit_members", "unit_names")}
 
 BELOW_SERVICES = {
     *UNIT_DEFINITION,

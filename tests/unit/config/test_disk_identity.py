@@ -17,8 +17,7 @@ from aisexec.services.configuration.distribution.messages import Disks, Verdict
 from aisexec.services.configuration.distribution.refusals import refuse_hazards, with_compared_disks
 from aisexec_tools.importing.command import translate
 from tests.harness.pages import ROOT
-from tests.unit.config.support import addresses_list, nodelist, quorum
-from tests.unit.config.test_hazards import (
+from tests.unit.config.hazard_node import (
     DATA,
     DATABASE,
     MAJORITY,
@@ -28,6 +27,7 @@ from tests.unit.config.test_hazards import (
     resource_of_manual,
     services,
 )
+from tests.unit.config.support import addresses_list, nodelist, quorum
 
 REPLICAS = "mount = /dev/vg/data /var/lib/redis ext4\nagent = ocf:heartbeat:redis\nstandby = all"
 REPLICAS_WITH_UNIT = "unit = srv-native.mount\nagent = ocf:heartbeat:redis\nstandby = all"

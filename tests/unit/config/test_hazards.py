@@ -4,111 +4,47 @@ import json
 import re
 import shlex
 import subprocess
-from dataclasses import replace
 
 import pytest
 
 from aisexec.config.drbd import lost_commits_risk
-from aisexec.config.effective import effective
 from aisexec.config.executive import executive_options
 from aisexec.config.file_systems import FileSystem, probe_file_system
-from aisexec.config.fstab import Fstab
-from aisexec.config.inspection import answer, with_units
+from aisexec.config.inspection import answer
 from aisexec.config.types.disks import is_disk
 from aisexec.config.types.findings import Hazard
 from aisexec.config.types.hazards import list_hazards, services_with_own_disks, touched_services
 from aisexec.config.types.resources import ResourceKind, resource_key
-from aisexec.config.unit_inspection import UnitInspection
 from aisexec_tools.aisctl import changing
 from aisexec_tools.aisctl.output import CommandError
 from tests.harness.failover import described
 from tests.harness.pages import ROOT, blocks
-from tests.unit.config.support import addresses_list, configure, machine, nodelist, quorum
+from tests.unit.config.hazard_node import (
+    DATA,
+    DATABASE,
+    MAJORITY,
+    RESOURCE,
+    Node,
+    advised_line,
+    resource_of_manual,
+    services,
+)
+from tests.unit.config.support import addresses_list, nodelist, quorum
 
-UNITS = {
-    "postgresql@.service": "RequiresMountsFor=/etc/postgresql/%I /var/lib/postgresql/%I",
-    "shop.target": "Wants=postgresql@15-main.service",
-    "native.service": "Requires=srv-native.mount",
-    "srv-native.mount": "[Mount]\nWhat=/dev/vg/native\nWhere=/srv/native\nType=xfs",
-    "web.service": "WorkingDirectory=/var/www",
-    "engine.service": "RequiresMountsFor=/var/lib/postgresql",
-    "web.socket": "[Socket]\nListenStream=80",
-    "nightly@.timer": "[Timer]\nUnit=postgresql@%i.service",
-    "postgresql.socket": "[Socket]\nAccept=yes",
-    "client.service": "Requires=engine.service",
-}
-DATA = "/dev/vg/data /var/lib/postgresql ext4"
-DATABASE = "address = 192.0.2.10/24\nunit = postgresql@15-main"
 DRBD = "agent = ocf:linbit:drbd drbd_resource=r0\nstandby = all\nmount = /dev/drbd0 /srv"
 COPIES = "copies = all\nmount = /dev/vg/data /srv ext4"
 CONTAINER = "run = docker run --name web nginx"
-RESOURCE = "resource r0 { device /dev/drbd0; disk /dev/sda1; OPTIONS }"
 HANDLER = 'handlers { fence-peer "/bin/fence it"; }'
 POLICY = "net { fencing resource-and-stonith; }"
-MAJORITY = "options { quorum majority; }"
 
 
 def hosts(count):
     return " ".join(f"on node{number} {{ node-id {number}; }}" for number in range(count))
 
 
-class Node:
-    """Node 1 of two, with the UNITS, an fstab and DRBD's configuration."""
-
-    def __init__(self, directory):
-        self.directory = directory
-        self.fstab = f"{DATA} noauto 0 0"
-        self.drbd = RESOURCE.replace("OPTIONS", "")
-        self.rest = addresses_list(2) + quorum("")
-        self.found = FileSystem()
-        self.units = directory / "system"
-        (self.units / "multi-user.target.wants").mkdir(parents=True)
-        for name, text in UNITS.items():
-            (self.units / name).write_text(f"[Unit]\n{text}\n")
-        self.enable("engine.service")
-
-    def enable(self, unit):
-        (self.units / "multi-user.target.wants" / unit).symlink_to(f"../{unit}")
-
-    def machine(self):
-        (self.directory / "fstab").write_text(f"/dev/vg/root / ext4 defaults\n{self.fstab}\n")
-        (self.directory / "drbd.conf").write_text(self.drbd)
-        searched = replace(
-            machine(),
-            is_searched=True,
-            fstab=Fstab(str(self.directory / "fstab")),
-            probe_file_system=lambda device: self.found,
-            drbd_risk=lambda path, subject: lost_commits_risk(str(self.directory / "drbd.conf"), subject),
-        )
-        return with_units(searched, UnitInspection([str(self.units)]))
-
-    def read(self, text):
-        (self.directory / "amf.conf").write_text(text)
-        loaded = configure(self.directory, rest=self.rest)
-        loaded.texts = {"amf.conf": text}
-        config = effective(loaded, self.machine())
-        assert config is not None, "an installed file must load"
-        return loaded, config
-
-    def hazards(self, lines):
-        return [one for one in self.read(services(lines))[0].warnings if one.hazard]
-
-    def options(self, lines):
-        return executive_options(self.read(services(lines))[1])
-
-
 @pytest.fixture
 def node(tmp_path):
     return Node(tmp_path)
-
-
-def services(lines):
-    """Return the service `s`. A line "--" ends it, and begins the service `other`."""
-    return "service s {\n" + lines.replace("\n--\n", "\n}\nservice other {\n") + "\n}\n"
-
-
-def advised_line(problem):
-    return re.search("`(.*?)`", problem.write)[1]
 
 
 @pytest.mark.parametrize(
@@ -275,11 +211,6 @@ def test_drbd_needs_protection_or_a_statement(node, lines):
     assert node.hazards(f"{advised_line(problem)}\n{lines}") == []
     node.drbd = resource_of_manual().replace("/dev/disk/by-id/scsi-a", "/dev/sda1")
     assert node.hazards(lines) == []
-
-
-def resource_of_manual():
-    examples = (block.text for block in blocks([ROOT / "docs/operating/storage.md"]))
-    return next(text for text in examples if "resource r0 {" in text)
 
 
 def test_examples_have_no_hazard(node):
