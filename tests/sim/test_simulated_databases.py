@@ -3,7 +3,7 @@
 import pytest
 
 from aisexec_tools.sim.cluster.database import LINK_TIMEOUT, Link
-from aisexec_tools.sim.cluster.mariadb_server import NOT_IN_BINLOG, SEMI_SYNC_TIMEOUT
+from aisexec_tools.sim.cluster.mariadb_server import NOT_IN_BINLOG, OUT_OF_ORDER, SEMI_SYNC_TIMEOUT
 from tests.harness.shared.sim.databases import databases
 
 pytestmark = pytest.mark.tier("ci")
@@ -64,10 +64,13 @@ def test_crash_discards_the_rows_that_were_not_acknowledged(pair):
     assert primary.rows == replica.rows
 
 
-def test_diverged_replica_does_not_follow(pair):
+def test_diverged_replica_receives_and_acknowledges_until_it_connects_again(pair):
     _, primary, replica = pair
     replica.write_as_root()
     primary.write(2)
+    primary.write(3)
+    assert (replica.sql_error, len(replica.relay_log), len(primary.acknowledged)) == (OUT_OF_ORDER, 5, 5)
+    replica.follow("node1")
     assert (replica.io_error, replica.io_runs, replica.gtid) == (NOT_IN_BINLOG, False, "0-2-2")
 
 

@@ -37,6 +37,8 @@ class Loss(NamedTuple):
     """True if the row's primary has had the time to make the replicas without it stale."""
     is_final: bool
     """True if the row's primary was sound when it was demoted, and its node has learnt its last position."""
+    is_at_hand: bool = False
+    """True if a replica has the row that had long been level with the primary, and has run on since."""
 
 
 class Witness:
@@ -45,7 +47,7 @@ class Witness:
     def __init__(self, server: Database) -> None:
         self._server = server
         self.copies: set[Row] = set()
-        """The rows that the server has ever received from another."""
+        """The rows that the server has ever received from another, unless it had diverged from them."""
         self.promoted_at = -inf
         self.is_sound = True
         """False from a failed action of the agent until the next promotion."""
@@ -60,17 +62,24 @@ class Witness:
         self._has_served_ring = False
         """True if the server has been the primary for ALONE_TIME in its node's present ring."""
         self._waits_since = inf
+        self._level_since = self._level_until = inf
+        """The latest period in which the replica has had all rows of a primary in its ring."""
 
     @property
     def _can_decide(self) -> bool:
         node = self._server.node
         return node.serving and node.executive.quorate and not node.paused
 
+    def lacking(self) -> int:
+        """Return the number of acknowledged rows that a forced promotion of the server would give up."""
+        promised = {row for one in self._server.servers().values() for row in one.witness._promised}
+        return len(promised - set(self._server.rows))
+
     def on_acknowledged(self, row: Row) -> None:
         self._promised[row] = self._server.node.now
 
     def on_started(self) -> None:
-        self._judged_since = self._demoted_at = self._waits_since = inf
+        self._judged_since = self._demoted_at = self._waits_since = self._level_since = inf
 
     def on_demoted(self) -> None:
         if self.is_sound and self._judged_since < inf:
@@ -97,7 +106,8 @@ class Witness:
             holders = tuple(nodeid for nodeid, rows in held.items() if row in rows)
             was_received = any(row in witness.copies for witness in witnesses)
             is_overdue, is_final = at <= self._overdue_until, at <= self._final_until
-            losses.append(Loss(row, holders, was_received, is_overdue, is_final))
+            is_at_hand = any(one._is_candidate and one._server.node.nodeid in holders for one in witnesses)
+            losses.append(Loss(row, holders, was_received, is_overdue, is_final, is_at_hand))
         return losses
 
     def on_tick(self) -> None:
@@ -106,6 +116,7 @@ class Witness:
         ring = (node.incarnation, node.executive.totem.core.ring_id) if self._can_decide else ()
         if ring != self._ring:
             self._ring, self._ring_since, self._has_served_ring = ring, now, False
+        self._note_level(servers)
         if not (ring and all(one.answers_at_once for one in servers)):
             self._judged_since = self._waits_since = inf
         elif server.is_writable:
@@ -120,6 +131,22 @@ class Witness:
                 self._waits_since = inf
         else:
             self._waits_since = inf
+
+    @property
+    def _is_candidate(self) -> bool:
+        """True if the cluster must know the replica as current, and can compare it with the others."""
+        return self._level_until - self._level_since >= NOTICE_TIME
+
+    def _note_level(self, servers: list[Database]) -> None:
+        server = self._server
+        is_comparable = all(one.answers_at_once and not one.node.is_previous_release for one in servers)
+        if server.is_writable or not (self._ring and is_comparable):
+            self._level_since = inf
+            return
+        for primary in (one for one in servers if one.is_primary and one.witness._ring[1:] == self._ring[1:]):
+            is_level = server.is_connected and server.has_applied(primary.rows)
+            self._level_since = min(self._level_since, server.node.now) if is_level else inf
+            self._level_until = server.node.now
 
     def _waits_without_need(self, servers: list[Database]) -> bool:
         """Return True if this is the last primary, it has all rows, and the cluster can know both."""

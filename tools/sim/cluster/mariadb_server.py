@@ -4,6 +4,9 @@ A replica's IO thread copies its source's rows into a relay log, and its SQL thr
 discards the relay log, and leaves both threads stopped. A primary with semi-synchronous replication
 acknowledges a row once a replica has received it. After SEMI_SYNC_TIMEOUT it stops waiting, until a replica
 has received everything. A crash discards the rows that the primary has not acknowledged.
+
+A replica on which root has written stops applying with error 1950, but keeps receiving and acknowledging.
+Once its replication begins again, the source refuses it with error 1236.
 """
 
 from __future__ import annotations
@@ -19,6 +22,9 @@ SEMI_SYNC_TIMEOUT: Final = 10.0
 
 CANNOT_CONNECT, NOT_IN_BINLOG = 2003, 1236
 """The errors of the IO thread."""
+
+OUT_OF_ORDER: Final = "An attempt was made to binlog a GTID that would create an out-of-order sequence number"
+"""The SQL thread's error 1950."""
 
 
 def gtids(rows: Iterable[Row], *, by_server: bool = False) -> str:
@@ -59,7 +65,11 @@ class MariaDb(Database):
         """True if the agent's account has `REQUIRE SSL`."""
         self.conflict = ""
         """The error with which the SQL thread stops at each row."""
+        self.loaded_gtid = ""
+        """A GTID of another domain that a dump has put into `gtid_slave_pos`."""
 
+        self._errant: set[Row] = set()
+        """The rows that root has written since the replication began. The IO thread ignores them."""
         self._pending: list[Row] = []
         """The rows whose commit waits for a replica."""
         self._uncommitted: list[Row] = []
@@ -73,6 +83,11 @@ class MariaDb(Database):
     @property
     def received(self) -> list[Row]:
         return self.rows + self.relay_log if self.relay_log and self.runs else self.rows
+
+    @property
+    def fetched(self) -> list[Row]:
+        """The rows by which the IO thread knows its position."""
+        return [row for row in self.received if row not in self._errant] if self._errant else self.received
 
     @property
     def is_replica(self) -> bool:
@@ -95,6 +110,7 @@ class MariaDb(Database):
         while self.rows and self.rows[-1] in discarded:
             self.rows.pop()
         self.relay_log, self._pending, self._uncommitted = [], [], []
+        self._errant = set()
         self.io_runs = self.sql_runs = self.is_semi_sync = self.waits = False
         self.io_error, self.sql_error, self.unwaited, self.flush_setting = 0, "", 0, 1
 
@@ -133,7 +149,11 @@ class MariaDb(Database):
 
     def write_as_root(self, domain: int = 0) -> None:
         """Commit a row in spite of `read_only`, which makes a replica diverge."""
-        self._append(1, domain)
+        self._errant.update(self._append(1, domain))
+        self.witness.copies -= set(filter(self._is_out_of_order, self.relay_log))
+
+    def _is_out_of_order(self, row: Row) -> bool:
+        return any(own.domain == row.domain for own in self._errant)
 
     def _write_as_client(self, count: int) -> None:
         if not self._pending:
@@ -146,7 +166,7 @@ class MariaDb(Database):
     def _finish_commits(self) -> None:
         if not self._pending and (self.waits or not self.is_semi_sync):
             return
-        copies = (replica.received for replica in self.replicas())
+        copies = (replica.fetched for replica in self.replicas())
         copied = max((len(rows) for rows in copies if is_prefix(rows, self.rows)), default=0)
         is_level = copied == len(self.rows)
         while self._pending:
@@ -180,6 +200,7 @@ class MariaDb(Database):
     def follow(self, source: str) -> None:
         """CHANGE MASTER and START SLAVE, or RESET SLAVE ALL. Both discard the relay log."""
         self.relay_log, self.io_error, self.sql_error = [], 0, ""
+        self._errant = set()
         self.io_runs = self.sql_runs = bool(source)
         super().follow(source)
 
@@ -193,6 +214,7 @@ class MariaDb(Database):
         """START SLAVE, or only its SQL thread. If both threads were stopped, that discards the relay log."""
         if not (self.io_runs or self.sql_runs):
             self.relay_log = []
+            self._errant = set()
         self.sql_runs, self.sql_error = bool(self.source), ""
         if with_io:
             self.io_runs, self.io_error, self._retry_at = bool(self.source), 0, 0.0
@@ -207,7 +229,7 @@ class MariaDb(Database):
             self._apply(seconds)
 
     def _connect(self, source: Self) -> bool:
-        if is_prefix(self.received, source.rows):
+        if is_prefix(self.fetched, source.rows):
             self.io_error = 0
         else:
             self.io_error = NOT_IN_BINLOG
@@ -220,15 +242,18 @@ class MariaDb(Database):
             if self.io_runs and self._connection is None:
                 self.io_error = CANNOT_CONNECT
             return
-        known = len(self.rows) + len(self.relay_log)
+        known = len(self.rows) + len(self.relay_log) - len(self._errant)
         if known != len(source.rows) and self._connect(source):
             count = self._transfers.take(self.receive_rate, seconds, len(source.rows) - known)
             self.relay_log += (rows := source.rows[known : known + count])
-            self.witness.copies.update(rows)
+            self.witness.copies.update(row for row in rows if not self._is_out_of_order(row))
 
     def _apply(self, seconds: float) -> None:
         if self.conflict:
             self.stop_sql_thread(self.conflict)
+            return
+        if self.apply_rate and any(map(self._is_out_of_order, self.relay_log)):
+            self.stop_sql_thread(OUT_OF_ORDER)
             return
         count = self._applies.take(self.apply_rate, seconds, len(self.relay_log))
         self.rows += self.relay_log[:count]

@@ -10,7 +10,7 @@ from math import inf
 from typing import Final
 
 from aisexec_tools.sim.cluster.database import Database, Node
-from aisexec_tools.sim.cluster.mariadb_server import CANNOT_CONNECT, MariaDb, gtids
+from aisexec_tools.sim.cluster.mariadb_server import CANNOT_CONNECT, OUT_OF_ORDER, MariaDb, gtids
 from aisexec_tools.sim.cluster.redis_server import Redis
 from aisexec_tools.sim.guard.processes import Process, Program
 
@@ -21,7 +21,9 @@ HANG_POLL: Final = 0.5
 SLAVE_STATUS_COLUMNS: Final = 53
 
 LOCK_WAIT_TIMEOUT: Final = 1205
-"""The number that each error of the SQL thread has."""
+"""The number that each error of the SQL thread has, except that of a diverged replica."""
+
+STRICT_MODE_VIOLATED: Final = 1950
 
 
 class PositionQueries:
@@ -86,22 +88,24 @@ def output_of(server: Database) -> str:
 
 
 def _slave_position(server: MariaDb) -> str:
-    return gtids(row for row in server.rows if row in server.witness.copies)
+    replicated = gtids(row for row in server.rows if row in server.witness.copies)
+    return ",".join(filter(None, (replicated, server.loaded_gtid)))
 
 
 def _slave_status(server: MariaDb) -> list[object]:
     io_state = "Yes" if server.is_connected else "Connecting" if server.io_runs else "No"
     io_errors = {0: "", CANNOT_CONNECT: "error reconnecting to master"}
+    sql_errors = {"": 0, OUT_OF_ORDER: STRICT_MODE_VIOLATED}
     columns = {
         1: server.source,
         10: io_state,
         11: "Yes" if server.sql_runs else "No",
         34: server.io_error,
         35: io_errors.get(server.io_error, "Got fatal error 1236 from master when reading data"),
-        36: LOCK_WAIT_TIMEOUT * bool(server.sql_error),
+        36: sql_errors.get(server.sql_error, LOCK_WAIT_TIMEOUT),
         37: server.sql_error,
         42: "Current_Pos",
-        43: gtids(server.received) if server.relay_log or server.io_runs else "",
+        43: gtids(server.fetched) if server.relay_log or server.io_runs else "",
     }
     return [columns.get(place, "") for place in range(SLAVE_STATUS_COLUMNS)]
 

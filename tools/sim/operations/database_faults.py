@@ -48,6 +48,8 @@ def _inject_into_mariadb(server: MariaDb, fault: str) -> Callable[[], None]:
         server.respawn()
     elif fault == "domain" and server.is_writable:
         server.write(domain=1)
+    elif fault == "diverge" and server.is_replica:
+        server.write_as_root()
     elif fault == "torn" and server.is_writable and not server.has_pending_commit:
         server.write_without_commit()
         server.node.guard.software.kill(service_of(server.component))

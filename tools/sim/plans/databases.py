@@ -2,9 +2,10 @@
 
 Each episode troubles some servers, and then takes a node, a server or the primary's role away.
 
-Replicas get a backlog, a refused or silent link, a stopped SQL thread or a restart by `mysqld_safe`, and
-queries hang or fail. In every fifth plan, a node begins with the previous release. The phases and checkers
-are those of the profile `operator`, of which "held rows" and "needless stops" judge the promotions.
+Replicas get a backlog, a refused or silent link, a stopped SQL thread, a write of their own or a restart by
+`mysqld_safe`, and queries hang or fail. In every fifth plan, a node begins with the previous release. The
+phases and checkers are those of the profile `operator`, of which "held rows", "least loss" and "needless
+stops" judge the promotions.
 tests/harness/shared/sim/databases.py offers the same servers to directed tests.
 """
 
@@ -28,7 +29,9 @@ DURATIONS: Final = (6, 25, 60, 60)
 TROUBLES: Final = {
     "refused": 3, "silent": 3, "thin": 2, "slow-query": 1, "hung-query": 1, "failed-query": 1,
 }  # fmt: skip
-MARIADB_TROUBLES: Final = {**TROUBLES, "backlog": 4, "locked": 4, "stopped": 2, "respawn": 2, "domain": 1}
+MARIADB_TROUBLES: Final = {
+    **TROUBLES, "backlog": 4, "locked": 4, "stopped": 2, "respawn": 2, "domain": 1, "diverge": 3,
+}  # fmt: skip
 """The weight of each fault."""
 
 EVENTS: Final = {

@@ -53,7 +53,7 @@ VOTER_FILES = ("same", "no-amf", "disabled", "no-fence")
 
 DATABASE_FAULTS = (
     "refused", "silent", "thin", "slow-query", "hung-query", "failed-query", "backlog", "locked", "stopped",
-    "respawn", "domain", "kill", "torn",
+    "respawn", "domain", "diverge", "kill", "torn",
 )  # fmt: skip
 """The faults of a replicated database, which `operations/database_faults.py` injects."""
 

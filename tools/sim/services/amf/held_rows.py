@@ -1,8 +1,8 @@
 """Checks that no promotion gives up an acknowledged row that could have been kept, unless an operator agrees.
 
 The only rows that may be lost are those that no replica had received, within the limit for staleness, of a
-primary that was lost or had failed. Redis chooses its successor by score, so it may also lose such rows if
-only another replica had received them. A row that is in a relay log counts as received.
+primary that was lost or had failed. A row in a relay log counts as received, unless that replica has
+diverged. Redis does not wait for a replica, so its row counts only if that replica could have been promoted.
 """
 
 from __future__ import annotations
@@ -47,6 +47,8 @@ def _check_losses(record: Notified) -> None:
 def _why_to_keep(loss: Loss, agent: str) -> str:
     if loss.was_received and agent == ELECTING:
         return "a replica has received it"
+    if loss.is_at_hand:
+        return "a replica that was level has it"
     if loss.is_final:
         return "was sound when it was demoted"
     return "has served beyond the limit for staleness" if loss.is_overdue else ""

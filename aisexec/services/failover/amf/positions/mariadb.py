@@ -6,12 +6,16 @@ If the relay log has more, a plus sign and the last received GTID of those domai
 The agent sets `gtid_strict_mode`, so each domain has one history, in which the numbers rise. A server that
 has a GTID therefore has all earlier ones of that history. It need not list them: a replica that began with a
 backup, or that filters transactions, never logs some servers' GTIDs.
+
+A loaded dump can put a domain into `gtid_slave_pos` that no replica can receive, because nobody has logged
+it. A position therefore lists a GTID twice if the server's binary log lacks its domain, as in
+`0-1-7,5-9-80,5-9-80`. A comparison ignores a domain that neither server has logged or received.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from functools import lru_cache
 from typing import Final
 
@@ -93,6 +97,13 @@ class _Gtid(NamedTuple):
 class _Position(NamedTuple):
     applied: tuple[_Gtid, ...]
     unapplied: tuple[_Gtid, ...]
+    logged: frozenset[int] = frozenset()
+    """The domains that the server's binary log or its relay log has."""
+
+    def within(self, domains: Container[int]) -> _Position:
+        """Return the part of the position that concerns these domains."""
+        applied = tuple(gtid for gtid in self.applied if gtid.domain in domains)
+        return _Position(applied, tuple(gtid for gtid in self.unapplied if gtid.domain in domains))
 
     def lists(self, gtid: _Gtid) -> bool:
         """Return True if the position has this GTID, or a later one of the same domain and server."""
@@ -102,7 +113,7 @@ class _Position(NamedTuple):
 def compare(position: str, other: str) -> Order:
     """Return how a position relates to another."""
     try:
-        first, second = _read(position), _read(other)
+        first, second = _read_both(position, other)
     except ValueError:
         return Order.INCOMPARABLE
     return order_of(has_all=_has_all(first, second), other_has_all=_has_all(second, first))
@@ -111,25 +122,55 @@ def compare(position: str, other: str) -> Order:
 def distance(position: str, goal: str) -> int | None:
     """Return the number of transactions by which a position is behind a goal, summed over the domains."""
     try:
-        own, wanted = (_highest(one.applied + one.unapplied) for one in (_read(position), _read(goal)))
+        own, wanted = (_highest(one.applied + one.unapplied) for one in _read_both(position, goal))
     except ValueError:
         return None
     return sum(max(0, number - own.get(domain, 0)) for domain, number in wanted.items())
 
 
+def lacking(position: str, goal: str) -> int | None:
+    """Like `distance`, but the transactions of a diverged position make up for none of the goal's."""
+    try:
+        own, wanted = (one.applied + one.unapplied for one in _read_both(position, goal))
+    except ValueError:
+        return None
+    common = _highest(min(one, other) for one in own for other in wanted if one[:2] == other[:2])
+    return sum(number - common.get(domain, 0) for domain, number in _highest(wanted).items())
+
+
+def has_diverged(position: str, other: str, *, from_source: bool = False) -> bool:
+    """Return True if what a position has applied contradicts the other's history of some domain.
+
+    With `from_source`, its own relay log must side with the other, by leading to the same server's writes.
+    """
+    try:
+        own, theirs = _read_both(position, other)
+    except ValueError:
+        return False
+    domains = set(_highest(own.applied))
+    if from_source:
+        writers = {gtid[:2] for gtid in _heads(theirs.applied)}
+        domains &= {gtid.domain for gtid in own.unapplied if gtid[:2] in writers}
+    pairs = ((_Position(own.applied, ()).within({domain}), theirs.within({domain})) for domain in domains)
+    return any(_has_all(one, two) is False and _has_all(two, one) is False for one, two in pairs)
+
+
+def without_repetitions(position: str) -> str:
+    """Return a position that lists each GTID once, so that all of its domains count."""
+    return "+".join(",".join(dict.fromkeys(part.split(","))) for part in position.split("+"))
+
+
 def _has_all(position: _Position, other: _Position) -> bool | None:
     """Return whether a position has all of another, or None if that depends on what its relay log holds."""
-    other_applied = _highest(other.applied)
-    heads = [gtid for gtid in other.applied if gtid.number == other_applied[gtid.domain]]
-    lacking = [gtid for gtid in (*heads, *other.unapplied) if not position.lists(gtid)]
+    unlisted = [gtid for gtid in (*_heads(other.applied), *other.unapplied) if not position.lists(gtid)]
     # A relay log shows only its last GTID, and may have earlier ones of any server.
     applied, received = _highest(position.applied), _highest(position.unapplied)
-    if not all(applied.get(gtid.domain, 0) < gtid.number < received.get(gtid.domain, 0) for gtid in lacking):
+    if not all(applied.get(gtid.domain, 0) < gtid.number < received.get(gtid.domain, 0) for gtid in unlisted):
         return False
     # Two relay logs that lead to the GTIDs of one server come from that server's history.
     shared = {gtid.domain for gtid in other.unapplied if position.lists(gtid)}
     shared |= {gtid.domain for gtid in position.unapplied if other.lists(gtid)}
-    return all(gtid.domain in shared for gtid in lacking) or None
+    return all(gtid.domain in shared for gtid in unlisted) or None
 
 
 def _highest(gtids: Iterable[_Gtid]) -> dict[int, int]:
@@ -137,10 +178,24 @@ def _highest(gtids: Iterable[_Gtid]) -> dict[int, int]:
     return {gtid.domain: gtid.number for gtid in sorted(gtids, key=lambda gtid: gtid.number)}
 
 
+def _heads(gtids: tuple[_Gtid, ...]) -> list[_Gtid]:
+    """Return the last GTID of each domain."""
+    highest = _highest(gtids)
+    return [gtid for gtid in gtids if gtid.number == highest[gtid.domain]]
+
+
+def _read_both(position: str, other: str) -> tuple[_Position, _Position]:
+    first, second = _read(position), _read(other)
+    logged = first.logged | second.logged
+    return first.within(logged), second.within(logged)
+
+
 @lru_cache(CACHED_POSITIONS_MAX)
 def _read(position: str) -> _Position:
     applied, _, unapplied = position.partition("+")
-    return _Position(_gtids(applied), _gtids(unapplied))
+    words = applied.split(",")
+    logged = _gtids(unapplied, *(word for word in words if words.count(word) == 1))
+    return _Position(_gtids(applied), _gtids(unapplied), frozenset(gtid.domain for gtid in logged))
 
 
 def _gtids(*lists: str) -> tuple[_Gtid, ...]:
@@ -244,6 +299,9 @@ def parse(output: str) -> ServerState:
     # The binary log lacks what a replica has filtered out, and what it has got from a backup.
     applied = _gtids(logged, replicated)
     highest = _highest(applied)
+    # An empty binary log says nothing: a server that was just restored has all its data in `gtid_slave_pos`.
+    unlogged = highest.keys() - _highest(_gtids(logged)).keys() if logged else set()
+    applied = tuple(sorted([*applied, *(gtid for gtid in applied if gtid.domain in unlogged)]))
     unapplied = [gtid for gtid in _gtids(status[GTID_IO_POS]) if gtid.number > highest.get(gtid.domain, 0)]
     # A promotion can leave a relay log behind, which the server will never apply.
     if is_writable and not is_applying:

@@ -3,11 +3,15 @@
 A semi-synchronous primary acknowledges a write once any one replica has received it, and a restart discards
 what that replica has not applied. So the choice waits while a write may be on a server that it cannot use.
 
+A replica that has diverged keeps receiving, but can apply nothing, so it neither wins nor blocks the choice.
+
 Only current replicas are chosen, so the election does not affect the rules of the record, or their model.
 
 The agent's other scores are ignored. A tie goes to a move's target, then to a last primary that has not
 failed, and then to the replica that has applied the most. While the agent still elects, during an upgrade, it
 needs all replicas but one, and all of them after a full stop.
+
+Redis's scores still choose its primary, but only among the replicas that no other is ahead of in one history.
 """
 
 from __future__ import annotations
@@ -17,18 +21,31 @@ from enum import Enum, auto
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.failover.amf.names import resource_name
-from aisexec.services.failover.amf.positions import MARIADB, Order
+from aisexec.services.failover.amf.positions import MARIADB, REDIS, Order
+from aisexec.services.failover.amf.positions.mariadb import has_diverged
 from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX, AttributeKey, parse_score
 from aisexec.services.failover.amf.table.failures import is_exhausted, start_failure
 from aisexec.services.failover.amf.table.fitness import Choice
-from aisexec.services.failover.amf.table.last_position import last_position, unpublished_source
+from aisexec.services.failover.amf.table.last_position import (
+    as_agreed,
+    last_position,
+    may_lack_last_position,
+    unpublished_source,
+)
 from aisexec.services.failover.amf.table.last_primary import is_joining
-from aisexec.services.failover.amf.table.positions import final, has_reported_final, reported
+from aisexec.services.failover.amf.table.positions import (
+    final,
+    has_reported_final,
+    is_redis,
+    reported,
+    uses_positions,
+)
 from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
-from aisexec.services.failover.amf.table.stored_positions import followed_key, stale_position
+from aisexec.services.failover.amf.table.stored_positions import has_followed, stale_position
 from aisexec_ipc.structure import NamedTuple
 
 NEUTRAL_SCORE: Final = "1"
@@ -98,6 +115,12 @@ class _Electorate:
         self._states = {number: state for number, state in states.items() if state is not None}
         self._compared = [unit for unit in self._current if unit.number in self._states]
         self._last_position = last_position(table, group)
+        self._ignores_diverged = table.protocol_level >= LEVEL_2_1_0
+        # The primary may have ended before it could make these stale.
+        diverged = [unit for unit in self._compared if self._ignores_diverged and self._has_diverged(unit)]
+        if diverged != self._compared:
+            self._current = [unit for unit in self._current if unit not in diverged]
+            self._compared = [unit for unit in self._compared if unit not in diverged]
 
     def outcome(self) -> Election:
         if not self._current:
@@ -156,15 +179,14 @@ class _Electorate:
 
     def _has_last_position(self, unit: Unit) -> bool:
         last = self._last_position
-        return last is not None and compare(self._states[unit.number].received, last) is Order.EQUAL
+        return last is not None and self._compare(self._states[unit.number].received, last) is Order.EQUAL
 
     def _is_past_last_position(self, unit: Unit) -> bool:
         last = self._last_position
-        return last is not None and compare(self._states[unit.number].received, last) is Order.AHEAD
+        return last is not None and self._compare(self._states[unit.number].received, last) is Order.AHEAD
 
     def _has_restarted(self, unit: Unit) -> bool:
-        followed = self._table.attributes.value(followed_key(self._table, unit))
-        return followed != self._states[unit.number].run
+        return not has_followed(self._table, unit, self._states[unit.number].run)
 
     def _is_starting(self, unit: Unit) -> bool:
         return unit not in self._running and self._is_coming(unit)
@@ -181,9 +203,24 @@ class _Electorate:
 
     # The comparison.
 
+    def _compare(self, position: str, other: str) -> Order:
+        return compare(as_agreed(self._table, position), as_agreed(self._table, other))
+
+    def _has_diverged(self, unit: Unit) -> bool:
+        """Return True if a current replica contradicts another one, which is known to follow the primary."""
+        own = self._states[unit.number]
+        for other in self._compared:
+            theirs = self._states[other.number].received
+            if self._has_last_position(other) and has_diverged(own.applied, theirs):
+                return True
+            if not own.is_applying and has_diverged(own.received, theirs, from_source=True):
+                return True
+        return False
+
     def _has_received_all(self, unit: Unit) -> bool:
         own = self._states[unit.number].received
-        return all(compare(own, self._states[other.number].received) in _COVERS for other in self._compared)
+        others = (self._states[other.number].received for other in self._compared)
+        return all(self._compare(own, other) in _COVERS for other in others)
 
     def _is_ahead(self, stale: Unit, best: list[Unit]) -> bool:
         """Return True if a stale replica has, or may alone have acknowledged, a write that `best` lack."""
@@ -196,7 +233,9 @@ class _Electorate:
         else:
             return False
         own = self._states[best[0].number].received
-        return any(compare(bound, own) is Order.AHEAD for bound in bounds)
+        if self._ignores_diverged and has_diverged(bounds[0], own):
+            return False
+        return any(self._compare(bound, own) is Order.AHEAD for bound in bounds)
 
     def _is_target(self, unit: Unit) -> bool:
         return self._plan.get(unit.number) is ACTIVE
@@ -214,8 +253,8 @@ class _Electorate:
         is_last = unit.nodeid == self._record.primary
         has_failed = unit.number in self._table.recovering or is_exhausted(self._table, unit.number)
         own = self._states[unit.number].applied
-        overtaken = sum(compare(own, self._states[other.number].applied) is Order.AHEAD for other in others)
-        return is_last and not has_failed, overtaken, not is_last
+        orders = [self._compare(own, self._states[other.number].applied) for other in others]
+        return is_last and not has_failed, orders.count(Order.AHEAD), not is_last
 
 
 def compare(position: str, other: str) -> Order:
@@ -272,12 +311,52 @@ def _forecast(table: Table, standbys: Iterable[int]) -> dict[int, int]:
     return _ranks(keys)
 
 
+def by_offset(table: Table, group: Group, choice: Choice) -> Choice:
+    """Pass over the Redis replicas that are behind another candidate, even a planned successor."""
+    scores = choice.scores or {}
+    behind = _behind(table, group, [number for number in choice.units if scores.get(number, -1) >= 0])
+    if behind is None:
+        return choice._replace(scores={})
+    if not behind:
+        return choice
+    before = {
+        instance: {unit: STANDBY if unit in behind else role for unit, role in roles.items()}
+        for instance, roles in choice.before.items()
+    }
+    return Choice(choice.units, before, {unit: score for unit, score in scores.items() if unit not in behind})
+
+
+def _behind(table: Table, group: Group, candidates: Iterable[int]) -> set[int] | None:
+    """Return the Redis candidates that another one is ahead of, or None while their answers are awaited."""
+    units = [table.cluster.units[number] for number in candidates]
+    units = [unit for unit in units if is_redis(unit) and runs(table, unit) and not table.is_stalled(unit)]
+    if len(units) < 2 or table.protocol_level < LEVEL_2_1_0 or not uses_positions(table, group):
+        return set()
+    has_ended_cleanly = last_position(table, group) is not None or unpublished_source(table, group)
+    if has_ended_cleanly or any(map(table.may_be_active, group.units)):
+        return set()  # each successor is compared with the primary itself
+    if not all(has_reported_final(table, unit) for unit in units):
+        return None
+    eligible = (unit for unit in units if not may_lack_last_position(table, unit))
+    states = {unit.number: state for unit in eligible if (state := final(table, unit))}
+    # A crashed primary can be back before the answers, with a new history and the data of its last snapshot.
+    known = [unit for unit in units if unit.number in states and group.instances[0] in table.handovers]
+    restarted = {unit.number for unit in known if not has_followed(table, unit, states[unit.number].run)}
+
+    def is_behind(number: int, other: int) -> bool:
+        order = REDIS.compare(states[number].received, states[other].received)
+        is_doubted = order is Order.INCOMPARABLE and number in restarted and other not in restarted
+        return order is Order.BEHIND or is_doubted
+
+    return {number for number in states if any(is_behind(number, other) for other in states)}
+
+
 def may_become_primary(table: Table, unit: Unit) -> bool:
     """Return True unless a planned successor has yet to win the election."""
     group = table.cluster.groups[unit.group]
-    if not table.chooses_primary(group) or any(map(table.may_be_active, group.units)):
-        return True
-    return unit.number in elect(table, group).scores
+    if not table.chooses_primary(group):
+        return _behind(table, group, table.scores(group) or ()) is not None
+    return any(map(table.may_be_active, group.units)) or unit.number in elect(table, group).scores
 
 
 def neutralise_scores(table: Table, group: Group) -> None:

@@ -24,7 +24,9 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.exit_limits import RECEIPT_WAIT_MAX
+from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.failover.amf.positions import Order, database_of
+from aisexec.services.failover.amf.positions.mariadb import without_repetitions
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.fitness import Choice
 from aisexec.services.failover.amf.table.positions import (
@@ -37,7 +39,7 @@ from aisexec.services.failover.amf.table.positions import (
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, QUIESCED, STANDBY
 from aisexec.services.failover.amf.table.replica_record import EPOCH, RECORD_PREFIX, DataState, ReplicaRecord
 from aisexec.services.failover.amf.table.state import Table, scopes
-from aisexec.services.failover.amf.table.stored_positions import followed_key
+from aisexec.services.failover.amf.table.stored_positions import has_followed
 from aisexec.services.failover.amf.table.switchovers import is_source
 
 LAST_POSITION_PREFIX: Final = "aisexec-ended-"
@@ -93,6 +95,11 @@ def receipt_time(table: Table) -> float:
     return RECEIPT_WAIT_MAX if any(uses_positions(table, group) for group in groups) else 0.0
 
 
+def as_agreed(table: Table, position: str) -> str:
+    """Return a position as all members read it. Release 2.0.0 counts the domains that nobody has logged."""
+    return position if table.protocol_level >= LEVEL_2_1_0 else without_repetitions(position)
+
+
 def _compare(unit: Unit, position: str, other: str) -> Order:
     database = database_of(unit.replica) if unit.replica else None
     assert database is not None, "the caller has tested `uses_positions`"
@@ -129,7 +136,7 @@ def may_lack_last_position(table: Table, unit: Unit) -> bool:
     state = reported(table, unit)
     if state is None:
         return True
-    order = _compare(unit, state.received, last)
+    order = _compare(unit, as_agreed(table, state.received), as_agreed(table, last))
     if order is Order.INCOMPARABLE:  # for MariaDB, the election decides
         return is_redis(unit) and str(unit.nodeid) not in receivers
     return not order.has_all
@@ -146,7 +153,7 @@ def _has_missed_handover(table: Table, group: Group, unit: Unit) -> bool:
     state = reported(table, unit)
     if state is None:
         return not has_reported_final(table, unit)
-    return table.attributes.value(followed_key(table, unit)) != state.run
+    return not has_followed(table, unit, state.run)
 
 
 def has_backlog(table: Table, unit: Unit) -> bool:

@@ -23,7 +23,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
-from aisexec.services.failover.amf.table.elections import by_election
+from aisexec.services.failover.amf.table.elections import by_election, by_offset
 from aisexec.services.failover.amf.table.failures import by_failures, is_exhausted, start_failure
 from aisexec.services.failover.amf.table.fitness import Choice, by_fitness, by_leader, by_state_disk
 from aisexec.services.failover.amf.table.held_moves import held_target, note_held, without_move
@@ -138,7 +138,8 @@ def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan
     instances = [table.cluster.instances[number] for number in wanted_instances(table, group)]
     choice = by_election(table, group, Choice(units, before, table.scores(group)))
     choice = by_state_disk(table, group, by_leader(table, group, choice))
-    choice = by_last_primary(table, group, by_switchover(table, group, choice))
+    choice = by_offset(table, group, by_switchover(table, group, choice))
+    choice = by_last_primary(table, group, choice)
     choice = by_failures(table, by_fitness(table, group, choice))
     units, before, scores = by_backlog(table, group, choice)
     if not has_preferences(table, group):

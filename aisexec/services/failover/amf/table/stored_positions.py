@@ -8,6 +8,7 @@ data as the record does. cluster/stored_positions.py writes them.
 
 The lower bound of a stale position is no more than the primary has, so that the unacknowledged writes of a
 lost primary block nothing. The upper bound applies only while the last primary cannot be compared.
+Neither applies if the lower bound shows that the replica has diverged.
 """
 
 from __future__ import annotations
@@ -52,6 +53,11 @@ def stale_key(table: Table, unit: Unit) -> AttributeKey:
 def followed_key(table: Table, unit: Unit) -> AttributeKey:
     """Return the key of the attribute that names the run of a server in which it last followed or led."""
     return _key(table, unit, FOLLOWED_PREFIX)
+
+
+def has_followed(table: Table, unit: Unit, run: str) -> bool:
+    """Return True if a server has followed or led in this run, and so has not restarted since."""
+    return table.attributes.value(followed_key(table, unit)) == run
 
 
 def stale_position(table: Table, unit: Unit) -> StalePosition | None:

@@ -109,11 +109,41 @@ def test_replica_that_has_logged_only_some_transactions_is_level_with_its_primar
         ("0-1-5+0-2-12", "0-1-9+0-2-11", Order.AHEAD, 0),
         ("0-1-5+0-2-12", "0-1-9", Order.INCOMPARABLE, 0),
         ("0-1-18446744073709551615", "0-1-18446744073709551614", Order.AHEAD, 0),
+        ("0-1-7", "0-1-7,5-9-80,5-9-80", Order.EQUAL, 0),
+        ("0-1-7,5-9-70,5-9-70", "0-1-7,5-9-80,5-9-80", Order.EQUAL, 0),
+        ("0-1-7,5-9-70,5-9-70", "0-1-7,5-9-80", Order.BEHIND, 10),
+        ("0-1-7", "0-1-7,5-9-70,5-9-70+5-9-80", Order.BEHIND, 80),
         ("0-1", "0-1", Order.INCOMPARABLE, None),
     ],
 )
 def test_order_and_distance_of_gtids(position, other, order, distance):
     assert (MARIADB.compare(position, other), MARIADB.distance(position, other)) == (order, distance)
+
+
+def test_domain_of_a_dump_counts_only_once_a_server_has_logged_it():
+    own, foreign = (0, 1, 7), (5, 9, 80)
+    loaded = answer(logged=[own], applied=[foreign], received=[foreign])
+    assert loaded.received == loaded.applied
+    assert MARIADB.compare(loaded.applied, "0-1-7") is Order.EQUAL
+    assert MARIADB.compare(loaded.applied, "0-1-7,5-9-80") is Order.EQUAL
+    assert MARIADB.compare(loaded.applied, "0-1-7,5-9-79") is Order.AHEAD
+
+
+def test_restored_server_without_a_binary_log_is_ahead_of_an_empty_one():
+    assert MARIADB.compare(answer(logged=[], applied=[(0, 1, 7)], received=[]).applied, "") is Order.AHEAD
+
+
+@settings(max_examples=300)
+@given(two_replicas())
+def test_divergence_and_loss_are_those_of_the_transactions(replicas):
+    (first, applied, _), (second, other_applied, other_received) = replicas
+    assert mariadb.lacking(first.applied, second.applied) == len(set(other_applied) - set(applied))
+    if mariadb.has_diverged(first.received, second.received):
+        assert true_order(applied, other_received) is Order.DIVERGED
+
+
+def test_replica_that_has_applied_its_domains_unevenly_has_not_diverged():
+    assert not mariadb.has_diverged("0-1-5,1-1-9+0-1-8", "0-1-8,1-1-7")
 
 
 @each_mariadb
