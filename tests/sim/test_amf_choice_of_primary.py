@@ -294,7 +294,7 @@ def test_restored_primary_waits_for_an_absent_stale_replica():
         assert ways_out(cluster) == [(Act.BRING_BACK, "node2"), promote("node1")]
         cluster.play("power-on node2")
         expect_wait(cluster, "the stale replica on node2 has writes that the current ones lack")
-        assert ways_out(cluster) == [promote("node2")]
+        assert ways_out(cluster) == [promote("node2"), promote("node1")]
         force(cluster, "node2")
         assert not cluster.lost_rows()
 

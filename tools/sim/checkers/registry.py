@@ -53,6 +53,7 @@ from aisexec_tools.sim.services.amf import (
     held_rows,
     invariants,
     kept_rows,
+    least_loss,
     maintained,
     one_active,
     one_mount,
@@ -97,6 +98,7 @@ ALL: tuple[Checker, ...] = (
     next_steps.check,
     kept_rows.check,
     held_rows.check,
+    least_loss.check,
     notices.check,
     bad_lines.check,
     ledger_progress.check,
@@ -149,6 +151,7 @@ WITH_OPERATOR: tuple[Checker, ...] = (
     next_steps.check,
     kept_rows.check,
     held_rows.check,
+    least_loss.check,
     needless_stops.check,
     true_health.check,
 )

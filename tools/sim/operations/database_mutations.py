@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from aisexec.services.failover.amf.cluster.keeping_up import KeepingUp
+from aisexec.services.failover.amf.positions import mariadb
 from aisexec.services.failover.amf.table import elections, last_position
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 
@@ -36,3 +37,13 @@ def _election_awaits_stale() -> Patches:
         return elections.Election(cause=elections.Cause.MISSING, units=absent) if absent else usual(self)
 
     return [(elections._Electorate, "_missing", missing)]
+
+
+@mutation("advice-ignores-losses", "the status offers the replicas in the order of their nodes", "least loss")
+def _advice_ignores_losses() -> Patches:
+    return [(mariadb, "lacking", lambda position, goal: 0)]
+
+
+@mutation("score-outranks-offset", "the Redis replica with the best score wins although it lags", HELD_ROWS)
+def _score_outranks_offset() -> Patches:
+    return [(elections, "_behind", lambda table, group, candidates: set())]

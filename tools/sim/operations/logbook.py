@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from aisexec_ipc.status.health import ClusterHealth
@@ -33,6 +34,15 @@ class Risk(NamedTuple):
 
     at: float
     what: str
+
+
+class Forced(NamedTuple):
+    """The operator has followed the advice to promote the replica on `nodeid`, and to accept the loss."""
+
+    at: float
+    nodeid: int
+    lacking: Mapping[int, int]
+    """For each replica that could have been chosen, the number of acknowledged rows that it lacks."""
 
 
 class Fenced(NamedTuple):
@@ -97,4 +107,4 @@ class Trial(NamedTuple):
     """The seconds that the simulated network, arbiter and fence devices may add to a prediction."""
 
 
-Entry = Command | Refusal | Risk | Fenced | Recovery | Outage | Trial
+Entry = Command | Refusal | Risk | Forced | Fenced | Recovery | Outage | Trial

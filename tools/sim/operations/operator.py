@@ -19,7 +19,7 @@ from aisexec_ipc.status.advice import Act, Advice, Condition, Fact, Step
 from aisexec_ipc.status.health import ClusterHealth, Health
 from aisexec_tools.sim.checkers.standing import boot_time
 from aisexec_tools.sim.operations.chores import Chores
-from aisexec_tools.sim.operations.logbook import STEPS_MAX, Recovery, Refusal, Risk
+from aisexec_tools.sim.operations.logbook import STEPS_MAX, Forced, Recovery, Refusal, Risk
 from aisexec_tools.sim.operations.machines import ConfiguredNode, Site
 from aisexec_tools.sim.operations.probes import Probes
 from aisexec_tools.sim.operations.terminal import Terminal, is_allowed
@@ -45,6 +45,7 @@ INFORMATIVE: Final = (("aisctl", "status"), ("aisctl", "service", "why"), ("aisc
 
 FENCE: Final = ("aisctl", "node", "fence")
 FENCE_TEST: Final = ("aisctl", "node", "fence-test")
+PROMOTE: Final = ("aisctl", "service", "promote")
 RESTART: Final = ("systemctl", "restart", "corosync")
 
 Action = Callable[[], object]
@@ -67,9 +68,19 @@ def advice_in(health: ClusterHealth) -> Iterator[Advice]:
     yield from (node.advice for node in health.nodes)
 
 
-def _last_commit(node: ConfiguredNode) -> float:
-    """Return the time of the newest row that a node's databases have."""
-    return max((row.at for server in node.databases.values() for row in server.rows), default=0.0)
+def _lacking(node: ConfiguredNode) -> int:
+    """Return the number of acknowledged rows that a node's databases lack."""
+    return sum(server.witness.lacking() for server in node.databases.values())
+
+
+def _is_promotion(step: Step) -> bool:
+    return step.argv[: len(PROMOTE)] == PROMOTE
+
+
+def _hastily(advice: Advice) -> list[tuple[Step, ...]]:
+    """Return the most drastic alternatives first. The replicas are still tried in their listed order."""
+    promotions = [steps for steps in advice.alternatives if _is_promotion(steps[-1])]
+    return promotions + [steps for steps in reversed(advice.alternatives) if steps not in promotions]
 
 
 class Operator:
@@ -201,7 +212,7 @@ class Operator:
                 site.do(node.start)
             return "Start the nodes." if stopped else ""
         for advice in advice_in(reading.health):
-            for steps in advice.alternatives[:: -1 if self._setup.hasty else 1]:
+            for steps in _hastily(advice) if self._setup.hasty else advice.alternatives:
                 actions = [self._actions(step, reading) for step in steps]
                 if steps in self._taken or None in actions or not any(actions):
                     continue
@@ -226,6 +237,8 @@ class Operator:
         # A step that needs only nodes to be off is risky only if they are running, which they are not.
         if step.may_lose_data and {required.fact for required in step.requires} != {Fact.OFF}:
             found.append(lambda: site.history.logbook.append(Risk(site.now, Advice.of(step).text)))
+        if _is_promotion(step):
+            found.append(partial(self._note_choice, step.argv[len(PROMOTE) + 1], reading))
         match step.act:
             case Act.RUN if step.argv[:-1] == FENCE and any(
                 site.is_fence_broken(machine.nodeid) for machine in self._named(step.argv[-1:], reading)
@@ -276,11 +289,11 @@ class Operator:
         if condition.fact is Fact.DATA_LOST:
             return all(map(self._has_no_data, nodes))
         if condition.fact is Fact.NEWEST:
-            # The operator compares the replicas among which the status lets one choose.
+            # The status cannot rank the replicas that it offers, so the operator compares them.
             steps = (step for advice in advice_in(reading.health) for step in advice.steps)
             offered = (one for step in steps for one in step.requires if one.fact is Fact.NEWEST)
             rivals = [name for one in offered for name in one.nodes]
-            return max(map(_last_commit, self._named(rivals, reading))) <= min(map(_last_commit, nodes))
+            return max(map(_lacking, nodes)) <= min(map(_lacking, self._named(rivals, reading)))
         return True
 
     def _has_no_data(self, node: ConfiguredNode) -> bool:
@@ -305,6 +318,14 @@ class Operator:
         return run
 
     # What the checker needs to know of the machines.
+
+    def _note_choice(self, name: str, reading: Reading) -> None:
+        """Log what each member's running replica lacks, whether the status has offered it or not."""
+        (chosen,) = self._named([name], reading)
+        members = self._named([node.name for node in reading.health.nodes if node.is_member], reading)
+        running = (node for node in members if any(server.runs for server in node.databases.values()))
+        lacking = {node.nodeid: _lacking(node) for node in (chosen, *running) if not node.is_full}
+        self._site.history.logbook.append(Forced(self._site.now, chosen.nodeid, lacking))
 
     def _stored_keys(self) -> frozenset[bytes]:
         planned = (step.arguments[2].encode() for step in self._plan.steps if step.verb == "kv.put")

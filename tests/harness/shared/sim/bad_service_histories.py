@@ -57,10 +57,10 @@ from aisexec_tools.sim.cluster.ledger_snapshot import LedgerSnapshot
 from aisexec_tools.sim.cluster.notice_sample import NOTICES, Level
 from aisexec_tools.sim.cluster.programs import BREACH
 from aisexec_tools.sim.cluster.stall_sample import STALLS, LineSample
-from aisexec_tools.sim.operations.logbook import Command, Outage, Refusal
+from aisexec_tools.sim.operations.logbook import Command, Forced, Outage, Refusal
 from aisexec_tools.sim.plans.plan import Votes
 from aisexec_tools.sim.services import amf, ckpt, clm, evs, evt, lck, msg
-from aisexec_tools.sim.services.amf import held_rows, kept_rows
+from aisexec_tools.sim.services.amf import held_rows, kept_rows, least_loss
 from aisexec_tools.sim.services.amf.cluster import DISK_KEY, FILES, WITH_UNIT
 from aisexec_tools.sim.services.amf.snapshot import AmfSnapshot
 from aisexec_tools.sim.services.ckpt import failover
@@ -714,6 +714,10 @@ BAD: list[tuple[str, Checker, Corruption]] = [
      adding(Notified(9.0, A, 0, GIVEN_UP, ("db", "redis", (Loss(FIRST_ROW, (), False, True, False),))))),
     ("promoted without a row of a sound primary", held_rows.check,
      adding(Notified(9.0, A, 0, GIVEN_UP, ("db", "redis", (Loss(FIRST_ROW, (2,), False, False, True),))))),
+    ("promoted without a row of a level replica", held_rows.check,
+     adding(Notified(9.0, A, 0, GIVEN_UP,
+                     ("db", "redis", (Loss(FIRST_ROW, (2,), False, False, False, is_at_hand=True),))))),
+    ("the advice gives up too much", least_loss.check, noted(Forced(9.0, nodeid=1, lacking={1: 5, 2: 4}))),
     ("two actions at once", amf.one_action.check,
      instead(DEMOTED, DEMOTED, *[DEMOTED._replace(event="acted")] * 2)),
     ("promoted after it was off", amf.current.check,

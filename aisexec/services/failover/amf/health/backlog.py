@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Unit
-from aisexec.services.failover.amf.health.replicas import promote
+from aisexec.services.failover.amf.health.elections import forced_promotions, ready_replicas
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, list_units
 from aisexec.services.failover.amf.health.targets import remedy, restore_last_primary
 from aisexec.services.failover.amf.health.view import Verdict
@@ -73,7 +73,7 @@ def _applies(service: ServiceFacts, unit: Unit) -> Verdict:
     reason += " A forced promotion loses the rest of that log, and still waits for a locked table."
     advice = Advice.of(act(Act.REMOVE_CAUSE, unit.label, subject=cure))
     advice |= remedy(service.view, _last_primary(service))
-    advice |= Advice.of(promote(service.group, unit, given=Condition(Fact.NEWEST, (unit.node,))))
+    advice |= forced_promotions(service, ready_replicas(service) or [unit])
     return Verdict(Health.FAILED, reason, advice, in_transition=state.is_applying)
 
 
@@ -81,8 +81,7 @@ def _lacks_last_writes(service: ServiceFacts, units: list[Unit]) -> Verdict:
     last = _last_primary(service)
     name = service.view.named([service.table.replica_record(service.group).primary])
     reason = f"No replica is promoted, because {list_units(units)} may lack the last writes of {name}."
-    forced = promote(service.group, units[0], given=Condition(Fact.DATA_LOST, (name,)))
     is_coming = any(unit in service.present and service.table.is_in_service(unit) for unit in last)
     advice = remedy(service.view, last) | restore_last_primary(service.view, service.group)
-    advice |= Advice.of(forced)
+    advice |= forced_promotions(service, ready_replicas(service) or units, Condition(Fact.DATA_LOST, (name,)))
     return Verdict(Health.FAILED, reason, advice, in_transition=is_coming)

@@ -1,23 +1,27 @@
-"""The verdict on a service whose MariaDB primary the cluster cannot choose yet, with the ways out."""
+"""The verdict on a service whose MariaDB primary cannot be chosen yet, and the choice of an operator."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final
 
 from aisexec.config.types.cluster import Unit
-from aisexec.services.failover.amf.health.replicas import BARRED, NO_DISK, promote, read_database_log
+from aisexec.services.failover.amf.health.replicas import BARRED, NO_DISK, read_database_log
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, list_problems, list_units
 from aisexec.services.failover.amf.health.targets import remedy, restore_last_primary
 from aisexec.services.failover.amf.health.view import Verdict
-from aisexec.services.failover.amf.positions import Order
-from aisexec.services.failover.amf.table.elections import Cause, Election, compare, elect, runs
+from aisexec.services.failover.amf.positions import MARIADB, REDIS, Order, mariadb
+from aisexec.services.failover.amf.table.elections import Cause, Election, elect, runs
 from aisexec.services.failover.amf.table.failures import start_failure
-from aisexec.services.failover.amf.table.positions import report_of, reported
+from aisexec.services.failover.amf.table.last_position import last_position
+from aisexec.services.failover.amf.table.positions import is_redis, report_of, reported
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
-from aisexec_ipc.status.advice import NO_ADVICE, Advice, Condition, Fact
+from aisexec.services.failover.amf.table.stored_positions import stale_position
+from aisexec_ipc.status.advice import NO_ADVICE, Advice, Condition, Fact, aisctl
 from aisexec_ipc.status.health import NAMED_MAX, Health
+from aisexec_ipc.structure import NamedTuple
 
 POSITION_SHOWN_MAX: Final = 60
 """The most characters of a position in the status. A server with many replication domains has a long list."""
@@ -49,7 +53,8 @@ def awaits_election(service: ServiceFacts) -> Verdict | None:
     if election.cause is not Cause.UNUSABLE:
         awaited = [unit for unit in awaited if _received(table, unit) is None]
     reason = f"No replica is promoted, because {_describe(service, election, service.view.named([last]))}"
-    return Verdict(Health.FAILED, reason, _repair(service, awaited) | _force(service), since=since)
+    advice = _repair(service, awaited) | forced_promotions(service, ready_replicas(service))
+    return Verdict(Health.FAILED, reason, advice, since=since)
 
 
 def _describe(service: ServiceFacts, election: Election, last_primary: str) -> str:
@@ -76,7 +81,7 @@ def _describe(service: ServiceFacts, election: Election, last_primary: str) -> s
 
 def _received(table: Table, unit: Unit) -> str | None:
     state = reported(table, unit) if runs(table, unit) else None
-    return None if state is None else state.received
+    return None if state is None else mariadb.without_repetitions(state.received)
 
 
 def _fact(table: Table, unit: Unit) -> str:
@@ -109,23 +114,88 @@ def _repair(service: ServiceFacts, awaited: Sequence[Unit]) -> Advice:
     return advice
 
 
-def _force(service: ServiceFacts) -> Advice:
-    """Return the forced promotion of each running replica that no other is ahead of, current ones first."""
+# The choice of an operator.
+
+
+class _Loss(NamedTuple):
+    """What a forced promotion gives up. It does not wait for the relay log, so only applied writes count."""
+
+    of_primary: int
+    """The known writes of the primary that the replica lacks, in the unit of the database's distances."""
+    of_any: int
+    """The same for the writes of any server, even one that has diverged."""
+    is_known: bool
+    """False if some position does not compare with the replica's."""
+
+
+def ready_replicas(service: ServiceFacts) -> list[Unit]:
+    """Return the replicas that a forced promotion would promote at once."""
     table = service.table
     able = [unit for unit in service.present if runs(table, unit) and table.is_in_service(unit)]
-    able = [unit for unit in able if not (table.is_stalled(unit) or table.lacks_disk_for_promotion(unit))]
-    positions = [position for unit in able if (position := _received(table, unit)) is not None]
+    return [unit for unit in able if not (table.is_stalled(unit) or table.lacks_disk_for_promotion(unit))]
 
-    def is_behind(unit: Unit) -> bool:
-        own = _received(table, unit)
-        return own is not None and any(compare(own, other) is Order.BEHIND for other in positions)
 
-    def rank(unit: Unit) -> tuple[bool, ...]:
+def forced_promotions(service: ServiceFacts, units: Sequence[Unit], *given: Condition) -> Advice:
+    """Return the promotions that override the record and the scores, with the one that loses least first.
+
+    If the positions do not show each loss, the operator has to compare the replicas.
+    """
+    table = service.table
+    losses = _losses(service)
+    known = {number: loss.of_primary for number, loss in losses.items() if loss.is_known}
+    needs_comparison = any(unit.number not in known for unit in units) and (len(units) > 1 or not given)
+
+    def rank(unit: Unit) -> tuple[object, ...]:
         is_stale = table.data_state(service.group, unit.nodeid) is not DataState.CURRENT
         is_last = unit.nodeid == table.replica_record(service.group).primary
-        return _received(table, unit) is None, is_stale, not is_last
+        return unit.number not in losses, losses.get(unit.number, ())[:2], is_stale, not is_last
 
     advice = NO_ADVICE
-    for unit in sorted((unit for unit in able if not is_behind(unit)), key=rank)[:NAMED_MAX]:
-        advice |= Advice.of(promote(service.group, unit, given=Condition(Fact.NEWEST, (unit.node,))))
+    for unit in sorted(units, key=rank)[:NAMED_MAX]:
+        step = aisctl("service", "promote", service.group.label, unit.node, "--accept-data-loss", risky=True)
+        requires = (*given, Condition(Fact.NEWEST, (unit.node,))) if needs_comparison else given
+        purpose = _describe_loss(unit, known[unit.number]) if unit.number in known else ""
+        advice |= Advice.of(replace(step, requires=requires, purpose=purpose))
     return advice
+
+
+def _describe_loss(unit: Unit, count: int) -> str:
+    if not count:
+        return "to give up any writes that only an unavailable server has"
+    return f"to give up {count} or more {(REDIS if is_redis(unit) else MARIADB).distance_unit}"
+
+
+def _losses(service: ServiceFacts) -> dict[int, _Loss]:
+    """Return the loss of each replica whose position is known."""
+    table = service.table
+    is_mariadb = table.chooses_primary(service.group)
+    running = (unit for unit in service.present if runs(table, unit) and (is_mariadb or is_redis(unit)))
+    states = {unit.number: state for unit in running if (state := reported(table, unit))}
+    lacking = mariadb.lacking if is_mariadb else REDIS.distance
+    received = [state.received for state in states.values()]
+    of_primary = _primarys_positions(service, {number: state.received for number, state in states.items()})
+    losses = {}
+    for number, state in states.items():
+        counts = {goal: lacking(state.applied, goal) for goal in (*of_primary, *received)}
+        most = max(counts[goal] or 0 for goal in (*of_primary, state.received))
+        losses[number] = _Loss(most, max(one or 0 for one in counts.values()), None not in counts.values())
+    return losses
+
+
+def _primarys_positions(service: ServiceFacts, received: dict[int, str]) -> list[str]:
+    """Return the known positions, except those that contradict a more reliable one."""
+    table = service.table
+    is_mariadb = table.chooses_primary(service.group)
+    current = table.replica_record(service.group).current
+    of_current = [received.get(unit.number) for unit in service.units if unit.nodeid in current]
+    stored = [bounds.at_most for unit in service.units if (bounds := stale_position(table, unit))]
+
+    def contradicts(position: str, other: str) -> bool:
+        if is_mariadb:
+            return mariadb.has_diverged(position, other)
+        return REDIS.compare(position, other) is Order.DIVERGED
+
+    found: list[str] = []
+    for positions in [last_position(table, service.group)], of_current, stored, received.values():
+        found += [one for one in positions if one and not any(contradicts(one, other) for other in found)]
+    return found

@@ -7,11 +7,12 @@ from typing import Final
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.health.following import following_problem, replica_cause
 from aisexec.services.failover.amf.messages import TroubleCause
+from aisexec.services.failover.amf.table.positions import report_of
 from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.records import STANDBY
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
-from aisexec_ipc.status.advice import NO_ADVICE, Act, Advice, Condition, Step, act, aisctl
+from aisexec_ipc.status.advice import NO_ADVICE, Act, Advice, Step, act, aisctl
 from aisexec_ipc.status.health import abbreviate
 
 BARRED: Final = "the agent bars its replica with a negative score"
@@ -81,18 +82,28 @@ def read_database_log(unit: Unit) -> Step:
     return act(Act.REMOVE_CAUSE, unit.label, subject=f"if this lasts, look for the cause in {log}")
 
 
-def promote(group: Group, unit: Unit, *, given: Condition) -> Step:
-    """Return the step that overrides both the record of current replicas and the agent's scores."""
-    return aisctl("service", "promote", group.label, unit.node, "--accept-data-loss", given=given, risky=True)
-
-
 def switchover_by_hand(table: Table, group: Group) -> tuple[str, Advice] | None:
-    """Describe the replicas that were promoted during a service's maintenance, and say what to do."""
+    """Describe the replicas that seem promoted during a service's maintenance, and say what to do."""
     units = [table.cluster.units[number] for number in group.units]
-    promoted = [unit.label for unit in units if has_trouble(table, unit, TroubleCause.PROMOTED_BY_HAND)]
-    if not promoted:
+    suspects = [unit for unit in units if has_trouble(table, unit, TroubleCause.PROMOTED_BY_HAND)]
+    if not suspects:
         return None
+    promoted = [unit.label for unit in suspects if not _refuses_agent(table, unit)]
+    if not promoted:
+        names = abbreviate([unit.label for unit in suspects])
+        what = f"agent's login to the replica on {names} fails, and the cluster would stop that replica"
+        subject = (
+            "if you have changed the agent's password, let the servers accept the old one too until the"
+            " maintenance has ended (ALTER USER ... IDENTIFIED VIA ... OR ...), or else repair that login"
+        )
+        return what, Advice.of(act(Act.REMOVE_CAUSE, subject=subject))
     primary = abbreviate([unit.label for unit in units if unit.number in table.actives(group.instances[0])])
     what = f"replica on {abbreviate(promoted)} has been promoted by hand, and the cluster would stop it"
     subject = f"switch back by hand, so that {primary or 'the former primary'} is the primary with all data"
     return what, Advice.of(act(Act.REMOVE_CAUSE, subject=subject))
+
+
+def _refuses_agent(table: Table, unit: Unit) -> bool:
+    """Return True if MariaDB is not known to be writable. Its agent takes a failed login for a primary."""
+    report = report_of(table, unit) if table.chooses_primary(table.cluster.groups[unit.group]) else None
+    return report is not None and not any(state.is_writable for state in report.state)

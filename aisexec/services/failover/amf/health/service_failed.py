@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Final
 
-from aisexec.config.types.cluster import Group, Unit
+from aisexec.config.types.cluster import Unit
 from aisexec.config.types.disks import is_kernel_name, source_of
 from aisexec.services.failover.amf.cluster.disks import MOUNT_ONCE
 from aisexec.services.failover.amf.health.backlog import awaits_backlog, awaits_receipt
-from aisexec.services.failover.amf.health.elections import awaits_election
+from aisexec.services.failover.amf.health.elections import awaits_election, forced_promotions
 from aisexec.services.failover.amf.health.nodes import end_maintenance
 from aisexec.services.failover.amf.health.progress import are_dependencies_coming
-from aisexec.services.failover.amf.health.replicas import NO_DISK, has_trouble, promote
+from aisexec.services.failover.amf.health.replicas import NO_DISK, has_trouble
 from aisexec.services.failover.amf.health.role_checks import without_leader
 from aisexec.services.failover.amf.health.service_facts import (
     NOT_BY_HAND,
@@ -264,7 +263,7 @@ def _lacks_data(service: ServiceFacts) -> Verdict | None:
         if record.is_tentative:
             target = view.named([record.primary])
             reason = f"No replica is promoted, because the result of the promotion on {target} was lost."
-        return Verdict(Health.FAILED, reason, _choose_replica(group, usable))
+        return Verdict(Health.FAILED, reason, forced_promotions(service, usable))
     if not table.is_record_certain(group):
         # An absent node may have a newer record.
         awaited = (record.contenders - table.present) or (table.nodes_of(group) - table.present)
@@ -276,7 +275,7 @@ def _lacks_data(service: ServiceFacts) -> Verdict | None:
         return None
     is_lost = Condition(Fact.DATA_LOST, tuple(view.named([nodeid]) for nodeid in sorted(awaited)))
     bring_back = remedy(view, [unit for unit in service.units if unit.nodeid in awaited])
-    advice = bring_back | Advice.of(promote(group, usable[0], given=is_lost))
+    advice = bring_back | forced_promotions(service, usable, is_lost)
     reason = f"No replica is promoted, because {view.named(awaited)} may have newer data."
     return Verdict(Health.FAILED, reason, advice, since=service.lost_since(awaited))
 
@@ -288,14 +287,6 @@ def _lacks_disk(service: ServiceFacts, current: list[Unit]) -> Verdict | None:
     problems = list_problems(current, {unit.number: NO_DISK for unit in current})
     advice = Advice.of(act(Act.REPAIR_DISK, *(unit.label for unit in current)))
     return Verdict(Health.FAILED, f"No replica with current data can be promoted ({problems}).", advice)
-
-
-def _choose_replica(group: Group, units: Iterable[Unit]) -> Advice:
-    """Return the advice to promote whichever of these units has the newest data."""
-    advice = NO_ADVICE
-    for unit in units:
-        advice |= Advice.of(promote(group, unit, given=Condition(Fact.NEWEST, (unit.node,))))
-    return advice
 
 
 def _unassigned(service: ServiceFacts, since: float | None) -> Verdict:

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Final
 
 from aisexec.config.types.cluster import Unit
-from aisexec.services.failover.amf.health.replicas import is_standby, promote, read_database_log
+from aisexec.services.failover.amf.health.elections import forced_promotions
+from aisexec.services.failover.amf.health.replicas import is_standby, read_database_log
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, latest_time
 from aisexec.services.failover.amf.health.targets import remedy
 from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.table.replica_record import DataState
-from aisexec_ipc.status.advice import NO_ADVICE, Advice, Condition, Fact
-from aisexec_ipc.status.health import NAMED_MAX, Health, abbreviate
+from aisexec_ipc.status.advice import Advice
+from aisexec_ipc.status.health import Health, abbreviate
 
 SCORE_WAIT: Final = 60.0
 """The seconds for which an agent may compare its replicas before the status offers a way out."""
@@ -60,7 +61,7 @@ def _describe_wait(service: ServiceFacts, current: list[Unit], usable: list[Unit
     advice = remedy(service.view, [unit for unit in current if not _is_usable(service, unit)])
     if table.guards_replicas(group):
         sentences.append(RISK)
-        advice |= _force_promotion(service, sorted(usable, key=lambda unit: unit.nodeid != last))
+        advice |= forced_promotions(service, usable)
     else:
         advice |= Advice.of(read_database_log(usable[0]))  # `service promote` needs a single primary
     # Commands that wait for the service go on waiting for an agent that may merely be slow.
@@ -83,10 +84,3 @@ def _describe(service: ServiceFacts, units: Iterable[Unit], last_primary: int) -
             facts.append("negative score")
         parts.append(f"{unit.label} ({', '.join(facts)})" if facts else unit.label)
     return abbreviate(parts)
-
-
-def _force_promotion(service: ServiceFacts, units: Sequence[Unit]) -> Advice:
-    advice = NO_ADVICE
-    for unit in units[:NAMED_MAX]:
-        advice |= Advice.of(promote(service.group, unit, given=Condition(Fact.NEWEST, (unit.node,))))
-    return advice

@@ -1,0 +1,166 @@
+"""Neither a write on a replica nor a loaded dump keeps MariaDB down, and the advice gives up the least."""
+
+import json
+
+import pytest
+
+from aisexec.services.failover.amf.table.stored_positions import stale_key
+from aisexec_ipc.status.advice import Fact
+from aisexec_ipc.status.health import Health
+from aisexec_tools.sim.cluster.database import Link
+from tests.harness.shared.sim.databases import databases
+
+pytestmark = pytest.mark.tier("ci")
+
+FOREIGN_GTID = "7-9-1000"
+
+
+def diverge(cluster, name, seconds=10):
+    cluster.start_writer()
+    cluster.run(1)
+    cluster[name].write_as_root()
+    cluster.run(seconds)
+    assert cluster[name].relay_log
+
+
+def run_previous_release(cluster, name):
+    cluster.world.node(name).is_previous_release = True
+    cluster.play(f"restart-daemon {name} 1", "settle")
+
+
+def promotions(cluster):
+    """Return the advised promotions by their nodes, in the order of the status."""
+    return {step.argv[4]: step for step in cluster.health().advice.steps if "promote" in step.argv}
+
+
+# A write on a replica.
+
+
+@pytest.mark.parametrize("seconds", [10, 0.3], ids=["stale", "still current"])
+@pytest.mark.parametrize("end", ["power-off node1", "crash node1 db", "aisctl service move db node3"])
+def test_diverged_replica_blocks_nothing(end, seconds):
+    with databases(3) as cluster:
+        diverge(cluster, "node2", seconds)
+        cluster.play(end)
+        assert cluster.wait_for_primary() in (("node1", "node3") if "crash" in end else ("node3",))
+        assert not cluster.lost_rows()
+
+
+@pytest.mark.parametrize("seconds", [10, 0.3], ids=["stale", "still current"])
+def test_crashed_primary_returns_beside_its_diverged_replica(seconds):
+    with databases(2) as cluster:
+        diverge(cluster, "node2", seconds)
+        cluster.play("crash node1 db")
+        assert cluster.wait_for_primary() == "node1"
+        assert not cluster.lost_rows()
+
+
+@pytest.mark.parametrize("has_relay_log", [False, True], ids=["stored now", "stored by 2.0.0"])
+def test_stored_position_of_a_diverged_replica_blocks_nothing(has_relay_log):
+    with databases(3) as cluster:
+        diverge(cluster, "node2")
+        cluster.stop_writer()
+        cluster.run(5)
+        cluster.play("aisctl node standby node2", "settle")
+        for name in ("node1", "node2", "node3") if has_relay_log else ():
+            table = cluster.table(name)
+            key = stale_key(table, table.cluster.units[1])
+            applied, of_primary = json.loads(table.attributes.value(key))
+            text = json.dumps([f"{applied}+{of_primary}", of_primary])
+            table.attributes.put(key, text, table.attributes[key].time + 1)
+        cluster.play("power-off node1")
+        assert cluster.wait_for_primary() == "node3"
+        assert not cluster.lost_rows()
+
+
+def test_diverged_replica_blocks_beside_the_previous_release_and_is_not_advised_first():
+    with databases(3) as cluster:
+        run_previous_release(cluster, "node3")
+        diverge(cluster, "node2")
+        cluster.play("power-off node1")
+        assert cluster.wait_for_primary(30) is None
+        assert list(promotions(cluster)) == ["node3", "node2"]
+
+
+# A dump that sets gtid_slave_pos.
+
+
+@pytest.mark.parametrize("end", ["power-off node1", "aisctl service move db node2"])
+def test_domain_that_no_server_has_logged_is_ignored(end):
+    with databases(2) as cluster:
+        cluster.start_writer()
+        cluster["node1"].loaded_gtid = FOREIGN_GTID
+        cluster.run(15)
+        assert cluster.health().state is Health.HEALTHY
+        cluster.play(end)
+        assert cluster.wait_for_primary() == "node2"
+        if not cluster.world.node("node1").powered:
+            cluster.play("power-on node1")
+        cluster.run(30)
+        assert cluster.health().state is Health.HEALTHY
+        assert not cluster.lost_rows()
+
+
+@pytest.mark.parametrize(("is_mixed", "winner"), [(False, "node2"), (True, "node3")])
+def test_unlogged_domain_counts_beside_the_previous_release(is_mixed, winner):
+    with databases(3) as cluster:
+        if is_mixed:
+            run_previous_release(cluster, "node2")
+        cluster["node3"].loaded_gtid = FOREIGN_GTID
+        cluster.play("power-off node1")
+        assert cluster.wait_for_primary() == winner
+
+
+# The advice.
+
+
+@pytest.mark.parametrize("own_writes", [1, 300])
+def test_advice_lists_each_loss_with_the_least_first(own_writes):
+    with databases(3) as cluster:
+        cluster.start_writer()
+        for _ in range(own_writes):
+            cluster["node2"].write_as_root()
+        cluster.run(10)
+        cluster["node3"].link = Link.REFUSED
+        assert cluster.wait(lambda: cluster.current() == ["node1"])
+        cluster.play("run 3", "power-off node1", "run 30")
+        steps = promotions(cluster)
+        assert list(steps) == ["node3", "node2"]
+        named = int(steps["node2"].purpose.split()[3])
+        assert 100 <= named <= len(cluster.lost_rows("node2")) + 1
+        assert f"to give up {named} or more transactions" in cluster.text()
+
+
+def test_advice_prefers_the_replica_that_has_applied_more_to_one_that_cannot_apply():
+    with databases(3) as cluster:
+        cluster["node2"].conflict = "Duplicate entry"
+        cluster["node1"].write(20)
+        cluster["node3"].link = Link.SILENT
+        cluster["node1"].write(2)
+        cluster.play("power-off node1", "run 30")
+        assert [(name, step.purpose) for name, step in promotions(cluster).items()] == [
+            ("node3", "to give up 2 or more transactions"),
+            ("node2", "to give up 22 or more transactions"),
+        ]
+
+
+def test_operator_has_to_compare_if_a_position_is_unknown():
+    with databases(3) as cluster:
+        cluster["node2"].query_error = "Too many connections"
+        cluster.play("power-off node1", "run 30")
+        steps = promotions(cluster)
+        assert list(steps) == ["node3", "node2"]
+        assert all(step.requires[0].fact is Fact.NEWEST for step in steps.values())
+
+
+def test_advice_ranks_stale_redis_replicas():
+    with databases(3, "redis") as cluster:
+        cluster.start_writer()
+        for name in "node2", "node3":
+            cluster[name].link = Link.REFUSED
+            cluster.run(3)
+        assert cluster.wait(lambda: cluster.current() == ["node1"])
+        cluster.play("run 3", "power-off node1", "run 30")
+        steps = promotions(cluster)
+        assert list(steps) == ["node3", "node2"]
+        assert steps["node2"].purpose.endswith("or more bytes")
