@@ -138,7 +138,10 @@ def _remedy(view: View, unit: Unit) -> tuple[int, Advice]:
     if nodeid in view.unadmitted:
         return 2, view.unadmitted[nodeid]
     if (Entity.NODE, nodeid) in table.admin:
-        return 0, Advice.of(aisctl("node", "unstandby", unit.node))
+        # The operator may be loading a dump there, and the end of the standby would stop that server.
+        has_relay_log = unit.replica is not None and unit.replica.known_agent.has_relay_log
+        given = Condition(Fact.WORK_DONE) if has_relay_log else None
+        return 0, Advice.of(aisctl("node", "unstandby", unit.node, given=given))
     if (Entity.UNIT, unit.number) in table.admin:
         return 0, Advice.of(
             aisctl("service", "start", f"{table.cluster.groups[unit.group].label}/{unit.label}")

@@ -36,6 +36,7 @@ from aisexec.services.failover.amf.runner.prober import (
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 from aisexec_guard.protocol import MOUNTED_ELSEWHERE
+from aisexec_ipc.layouts.amf import Entity
 
 BOOT_STRAY_KEY: Final = "stray"
 """The key under which the guard remembers a boot stray that could not be stopped."""
@@ -115,10 +116,17 @@ class Sweeper:
             return True
         if is_looked_up(record.component):
             return not self._may_unmount(record)
-        is_manual = self._unit(record).may_be_run_by_hand
+        is_manual = self._unit(record).may_be_run_by_hand or self._may_be_loading(record)
         # Normally the cluster stops a stray that is in the way, and reports the others. In maintenance it
         # stops none, and reports only those that are in the way, because an operator may run the others.
         return is_manual == self._is_in_the_way(record) and not self._may_be_leftover(record)
+
+    def _may_be_loading(self, record: Record) -> bool:
+        """Return True for MariaDB or MySQL on a node in standby, where an operator may be loading a dump."""
+        step = record.component
+        is_in_standby = (Entity.NODE, self._host.context.nodeid) in self._host.table.admin
+        is_replica = step.promotes and step.known_agent.has_relay_log
+        return is_replica and is_in_standby and not self._is_in_the_way(record)
 
     # Events.
 
@@ -368,7 +376,8 @@ class Sweeper:
             self._inventory.apply(record, Input.FOUND)
             name = resource_name(record.component.name)
             text = f"{name} is running outside cluster control; stop it by hand on this node"
-            self._host.context.log(LOG_WARNING, text)
+            if not self._may_be_loading(record):
+                self._host.context.log(LOG_WARNING, text)
         if record.state is not State.STOPPED:
             self._retry(record)
 
