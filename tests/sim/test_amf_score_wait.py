@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from aisexec.services.failover.amf.health.unscored import RISK, SCORE_WAIT
+from aisexec.services.failover.amf.health.elections import RISK, SCORE_WAIT
 from aisexec_ipc.status.advice import Act, Fact
 from aisexec_ipc.status.health import ClusterHealth
 from aisexec_tools.sim.cluster.electing_agent import AGENT

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from aisexec.config.types.options import AMF_CONF
 from aisexec.journal.recovery import recover
-from aisexec.services.failover.amf.health.unscored import SCORE_WAIT
+from aisexec.services.failover.amf.health.elections import SCORE_WAIT
 from aisexec_ipc.status.advice import Act, Advice, Condition, Fact, Step
 from aisexec_ipc.status.health import ClusterHealth, Health
 from aisexec_tools.sim.checkers.standing import boot_time

@@ -7,8 +7,13 @@ from typing import Final
 from aisexec.config.types.cluster import Unit
 from aisexec.config.types.disks import is_kernel_name, source_of
 from aisexec.services.failover.amf.cluster.disks import MOUNT_ONCE
-from aisexec.services.failover.amf.health.backlog import awaits_backlog, awaits_receipt
-from aisexec.services.failover.amf.health.elections import awaits_election, forced_promotions
+from aisexec.services.failover.amf.health.elections import (
+    awaits_backlog,
+    awaits_election,
+    awaits_receipt,
+    awaits_score,
+    forced_promotions,
+)
 from aisexec.services.failover.amf.health.nodes import end_maintenance
 from aisexec.services.failover.amf.health.progress import are_dependencies_coming
 from aisexec.services.failover.amf.health.replicas import NO_DISK, has_trouble
@@ -29,7 +34,6 @@ from aisexec.services.failover.amf.health.targets import (
     remedy,
     repair_shortfall,
 )
-from aisexec.services.failover.amf.health.unscored import awaits_score
 from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.messages import FIT, Shortfall, TroubleCause
 from aisexec.services.failover.amf.names import service_of, short_name

@@ -23,12 +23,11 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
-from aisexec.services.failover.amf.table.elections import by_election, by_offset
+from aisexec.services.failover.amf.table.elections import by_election, by_last_primary, by_offset
 from aisexec.services.failover.amf.table.failures import by_failures, is_exhausted, start_failure
 from aisexec.services.failover.amf.table.fitness import Choice, by_fitness, by_leader, by_state_disk
 from aisexec.services.failover.amf.table.held_moves import held_target, note_held, without_move
 from aisexec.services.failover.amf.table.last_position import by_backlog
-from aisexec.services.failover.amf.table.last_primary import by_last_primary
 from aisexec.services.failover.amf.table.placement import place
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Failback, Plan, swapped_roles
 from aisexec.services.failover.amf.table.role_checks import doubt_about_move, leader_problem
