@@ -2,6 +2,9 @@
 
 AISEXEC_STOP_CAUSE has the first cause of a stop, and a later cause runs no hook. It is empty in the other
 states.
+
+A restart in place is no change of state, and runs no hook. The exception is a primary, whose hooks configure
+its server. It becomes active again with each promotion, and with each start that its position shows.
 """
 
 from __future__ import annotations
@@ -85,6 +88,23 @@ class _Watched:
     """The state for which hooks were queued last, or None if the service has not had one yet."""
     is_silent: bool = False
     """True until the first state is known, if the service had that state before a reload added the hooks."""
+    promotions: int = 0
+    """The replica's `ReplicaRole.promotions` at its latest state."""
+    run: str = ""
+    """The latest known `ServerState.run` of the primary since that promotion."""
+
+    def note_primary(self) -> bool:
+        """Return True once for each promotion or start of a primary, when the service runs again."""
+        unit = self.unit
+        if unit.mode is not Mode.RUN or unit.is_left_to_owner or not (unit.is_complete and unit.is_available):
+            return False
+        server = unit.position.state
+        run = server.run if server is not None and server.is_writable else ""
+        is_promoted = self.promotions != unit.role.promotions
+        has_restarted = bool(run and self.run) and run != self.run
+        self.promotions = unit.role.promotions
+        self.run = run if is_promoted else run or self.run
+        return is_promoted or has_restarted
 
 
 class Hooks:
@@ -131,6 +151,8 @@ class Hooks:
             state = local_state(watched.unit)
             # Every unit is stopped while the daemon starts.
             is_silent = watched.is_silent or (watched.state, state) == (None, LocalState.STOPPED)
+            if state is LocalState.ACTIVE and watched.note_primary():
+                watched.state = None
             if state is not None and is_silent:
                 watched.state, watched.is_silent = state, False
             elif state is not None:
@@ -147,6 +169,8 @@ class Hooks:
         if state is watched.state:
             return
         watched.state, watched.is_silent, group = state, False, watched.unit.group
+        watched.promotions = watched.unit.role.promotions
+        watched.run = ""
         priority = LOWEST_PRIORITY + group.units[::-1].index(watched.unit.config.number)
         cause = None
         if state is LocalState.STOPPED:

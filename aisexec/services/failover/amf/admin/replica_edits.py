@@ -20,7 +20,7 @@ def review(table: Table, result: ConfigResult) -> ConfigResult:
         return result
     if refusals := tuple(_early_renames(table, new.options.amf)):
         return ConfigResult(refusals, None)
-    warnings = list(_unclear_data(table, new.options.amf))
+    warnings = [*_unclear_data(table, new.options.amf), *_removed_primaries(table, new.options.amf)]
     if not warnings:
         return result
     findings = (Finding(AMF_CONF, 0, text, is_warning=True) for text in warnings)
@@ -57,6 +57,20 @@ def _unclear_data(table: Table, cluster: Cluster) -> Iterator[str]:
                 f"it is unclear whose data {service} has, so none of its replicas will be promoted until you"
                 f" choose one with: {command}. {advice}"
             )
+
+
+def _removed_primaries(table: Table, cluster: Cluster) -> Iterator[str]:
+    """Yield a warning for each primary that loses its unit, because no replica catches up before that."""
+    kept = {data.service: data.nodes for data in wanted_data(cluster).values()}
+    for group in filter(table.guards_replicas, table.cluster.groups):
+        nodes = kept.get(group.label, frozenset())
+        for primary in (table.cluster.units[number] for number in table.actives(group.instances[0])):
+            if primary.nodeid not in nodes and nodes & table.nodes_of(group):
+                yield (
+                    f"{group.label} loses its primary on {primary.label}, and will be down until a replica"
+                    " has applied its backlog. To avoid that, first move it to a node that stays:"
+                    f" aisctl service move {group.label} NODE."
+                )
 
 
 def _early_renames(table: Table, cluster: Cluster) -> Iterator[str]:

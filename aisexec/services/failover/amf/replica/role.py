@@ -77,6 +77,8 @@ class ReplicaRole:
         self._context = context
         self._state = Role.UNPROMOTED
         self._name = ""
+        self.promotions = 0
+        """The number of this daemon's promotions that have succeeded."""
 
     def apply(self, change: Change, name: str = "") -> None:
         """Move to the next role. `name` is the replica's, for the changes that end the role UNPROMOTED."""
@@ -85,6 +87,7 @@ class ReplicaRole:
             text = f"Ignoring {change.name} for {name or self._name}, which is {self._state.name}"
             self._context.log(LOG_ERR, f"{text}; please report this anomaly")
             return
+        self.promotions += (self._state, state) == (Role.PROMOTING, Role.PRIMARY)
         self._state = state
         self._name = "" if state is Role.UNPROMOTED else name or self._name
         assert self._name or state is Role.UNPROMOTED, "a primary has a name"
