@@ -14,6 +14,7 @@ from typing import Final, Protocol
 from aisexec.config.types.wrappers import UNLESS_MISSING
 from aisexec.services.base.programs import DECLARED_TIMEOUT, STOP_SETTINGS, STOPPER, Command
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION
+from aisexec.services.failover.amf.drivers.replicas import KILL_PREFIX
 from aisexec.services.fencing.fence_agents import UNFENCING
 from aisexec_guard.check_protocol import EVERY, FAILURE, LIFETIME, RESIDENT
 from aisexec_tools.sim.cluster import components, notifier, slow_switches
@@ -128,6 +129,8 @@ class Software:
             return self._fence
         if component.startswith(notifier.NOTIFIER_COMPONENTS):
             return lambda process: notifier.notify(process, self._records.record)
+        if component.startswith(KILL_PREFIX):
+            return self._kill_server
         is_node_check = component.startswith(CHECK_PREFIX) and not is_agent_action(process.argv)
         if is_node_check or RESIDENT in process.env:
             return lambda process: self._check(process, self.kernel.clock.now + LIFETIME)
@@ -140,6 +143,10 @@ class Software:
         if self.kernel.holds(process):
             return self._serve
         return self._stop if (component, tuple(process.argv)) in self._endings else self._run
+
+    def _kill_server(self, process: Process) -> None:
+        self.end(process.component.removeprefix(KILL_PREFIX), KILLED)
+        process.exit()
 
     def _check(self, process: Process, exit_at: float) -> None:
         """A node check, or a step's resident check, which behaves like aisexec_guard.repeating."""

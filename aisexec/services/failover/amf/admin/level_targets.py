@@ -18,11 +18,13 @@ from aisexec.services.failover.amf.health.following import replica_cause
 from aisexec.services.failover.amf.health.replicas import (
     UNTOLD,
     is_standby,
+    promote,
     read_database_log,
     repair_replica,
 )
 from aisexec.services.failover.amf.messages import AdminCommand
 from aisexec.services.failover.amf.table.commands import units_to_swap
+from aisexec.services.failover.amf.table.fitness import has_lost_link
 from aisexec.services.failover.amf.table.forecast import plan_without
 from aisexec.services.failover.amf.table.held_moves import planned_primary
 from aisexec.services.failover.amf.table.positions import follows, report_of, uses_positions
@@ -30,7 +32,7 @@ from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Entity, Operation
-from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Advice
+from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Advice, Condition, Fact
 from aisexec_ipc.status.rolling import CATCHING_UP
 
 _MOVING: Final = (Operation.SI_SWAP, Operation.LOCK, Operation.SHUTDOWN)
@@ -75,6 +77,9 @@ class LevelTargets:
             if progress is Progress.STUCK:
                 if command.operation is not Operation.SI_SWAP:
                     advice |= accept_outage(table, primary)
+                if has_lost_link(table, primary):
+                    given = Condition(Fact.DATA_LOST, (primary.node,))
+                    advice |= Advice.of(promote(table.cluster.groups[primary.group], targets[0], given=given))
                 self.refusal = f"{label} stays on {primary.label}, because {cause}; {advice.clause}"
 
 

@@ -27,7 +27,8 @@ from aisexec.services.failover.amf.table.commands import (
     stamp,
     units_to_swap,
 )
-from aisexec.services.failover.amf.table.fitness import assess, shortfalls
+from aisexec.services.failover.amf.table.fitness import assess, has_lost_link, shortfalls
+from aisexec.services.failover.amf.table.positions import uses_positions
 from aisexec.services.failover.amf.table.preferences import follower_problems
 from aisexec.services.failover.amf.table.role_checks import doubt_about_move
 from aisexec.services.failover.amf.table.state import Table
@@ -207,7 +208,11 @@ def _validate_promotion(table: Table, command: AdminCommand) -> Verdict:
         return Verdict(CsError.BAD_OPERATION, "name a node that has a replica of it")
     if unit.number in table.actives(instance):
         return Verdict(NO_OP, "it already runs there")
+    disturbs_maintenance = disturbed_maintenance(table, command._replace(operation=Operation.SI_SWAP))
+    may_move = uses_positions(table, group) and table.can_stop(unit) and not disturbs_maintenance
     for other in (cluster.units[number] for number in table.conflicts(instance, unit.number)):
+        if may_move and has_lost_link(table, other) and table.can_stop(other):
+            continue  # no replica can catch up with that primary, so the command demotes it
         if other.nodeid in table.present:
             return Verdict(
                 CsError.BAD_OPERATION, f"it is active on {other.node}; use move, which loses no data"

@@ -58,6 +58,12 @@ class _Server:
     asked_after: float = -inf
     """The time of the answer before the latest one."""
     least_distance: float = inf
+    received: str | None = None
+    """What the server has received by its latest answer, or None if that is unknown."""
+    received_at: float = -inf
+    """The time of the first answer that has shown this."""
+    has_advanced: bool = False
+    """True if the answer before that one has shown less."""
 
 
 class CatchUp:
@@ -110,6 +116,17 @@ class CatchUp:
             return None
         return self.database.distance(state.applied, self._marks[-1].position)
 
+    def silence(self, replicas: Sequence[Unit]) -> float:
+        """Return for how many seconds the answers show a running primary, and none of these receiving."""
+        if not all(map(self.is_known, replicas)):
+            return 0.0
+        answered_at = min(self._servers[unit.number].answered_at for unit in (self.primary, *replicas))
+        return answered_at - max(self._servers[unit.number].received_at for unit in replicas)
+
+    def has_advanced(self, replica: Unit) -> bool:
+        """Return True if a replica has received something during this measurement."""
+        return self._servers[replica.number].has_advanced
+
     def _note_answers(self) -> None:
         now = self._context.now
         for number, server in self._servers.items():
@@ -117,7 +134,13 @@ class CatchUp:
                 continue
             server.answers = self._queried[number]
             server.asked_after, server.answered_at = server.answered_at, now
-            if number == self.primary.number and (state := reported(self._status.table, self.primary)):
+            state = reported(self._status.table, self._status.table.cluster.units[number])
+            received = None if state is None else state.received
+            if received != server.received:
+                server.has_advanced = None not in (received, server.received)
+                server.received = received
+                server.received_at = now
+            if number == self.primary.number and state is not None:
                 if not self._marks:  # the replicas' first queries may have preceded this one
                     self._query_at = now
                 self._marks.append(_Mark(now, state.applied))

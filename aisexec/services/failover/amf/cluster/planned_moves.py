@@ -1,4 +1,9 @@
-"""This node's part in the planned moves of primaries: its queries, and the timers of its own primaries."""
+"""This node's part in the planned moves of primaries: its queries, and the timers of its own primaries.
+
+A primary is *cut off* if the link of its virtual IP is down, and its replicas receive nothing. No target can
+catch up then, so the primary fails, and its successor is chosen as after a crash.
+<!-- promise: amf-cut-off-primary -->
+"""
 
 from __future__ import annotations
 
@@ -7,10 +12,12 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from aisexec.config.types.cluster import Group, Unit
+from aisexec.config.types.cluster import Group, Recovery, Unit
+from aisexec.services.base.programs import Ran, describe_failure
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.catch_up import POLL_INTERVAL, CatchUp, Progress
 from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.drivers.replicas import KILL_PREFIX, kill_command
 from aisexec.services.failover.amf.limits import MOVE_FINISH_MAX
 from aisexec.services.failover.amf.messages import (
     MoveOverdue,
@@ -21,8 +28,17 @@ from aisexec.services.failover.amf.messages import (
 )
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
-from aisexec.services.failover.amf.table.positions import follows, report_of, uses_positions
+from aisexec.services.failover.amf.table.fitness import has_lost_link
+from aisexec.services.failover.amf.table.positions import (
+    follows,
+    is_redis,
+    report_of,
+    reported,
+    uses_positions,
+)
+from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.failover.amf.table.unfinished_moves import demoted_source, is_unfinished
+from aisexec.totem.types import LOG_WARNING
 
 REPEAT_INTERVAL: Final = 1.0
 """Seconds after which a message is sent again, because a reload or a new ring may have voided it."""
@@ -36,6 +52,11 @@ ABANDONED_PAUSE: Final = 300.0
 REPORTED_LAG_MAX: Final = 4
 """An automatic move causes no queries of its own while its target reports more seconds of lag than this."""
 
+CUT_OFF_TIME: Final = 3.0
+"""The seconds for which a primary is cut off before it fails. MariaDB stops waiting for replicas after 10."""
+
+KILL_TIMEOUT: Final = 5.0
+
 
 @dataclass(slots=True)
 class _OwnMove:
@@ -47,6 +68,8 @@ class _OwnMove:
     """True if this node has released an automatic move."""
     overdue_at: float | None = None
     """When to give the move up, if the primary has been demoted."""
+    since_link_loss: CatchUp | None = None
+    """The measurement that shows whether the primary is cut off."""
 
 
 class PlannedMoves:
@@ -118,10 +141,60 @@ class PlannedMoves:
             return True
         move.overdue_at = None
         held = [table.cluster.units[one] for one in group.units if table.held_moves.get(one) is False]
+        if held and actives and _could_fail_over(table, unit, held[0]):
+            move.since_link_loss = move.since_link_loss or self.catch_up(unit)
+            self._watch_replicas(move, move.since_link_loss, held[0])
+            return True
+        move.since_link_loss = None
         if held and actives:
             return self._measure(move, unit, held[0])
         move.catch_up = None
         return False
+
+    def _watch_replicas(self, move: _OwnMove, catch_up: CatchUp, target: Unit) -> None:
+        """Fail a primary without a link if it is cut off, and otherwise move it as planned."""
+        table = self._status.table
+        primary = catch_up.primary
+        group = table.cluster.groups[primary.group]
+        current = table.replica_record(group).current
+        others = (table.cluster.units[number] for number in group.units if number != primary.number)
+        replicas = [target, *(other for other in others if other.nodeid in current or reported(table, other))]
+        # A Redis replica that gets nothing is level only until its primary's next ping.
+        is_level = catch_up.advance([target]) is Progress.LEVEL and not is_redis(primary)
+        if not is_level and catch_up.silence(replicas) >= CUT_OFF_TIME:
+            move.since_link_loss = None
+            self._fail(primary)
+        elif is_level or catch_up.has_advanced(target):
+            self._measure(move, primary, target)
+
+    def _fail(self, primary: Unit) -> None:
+        """Fail a primary that is cut off. MariaDB is killed first.
+
+        Its demotion would wait for the commits that no replica has got, and then acknowledge them. After a
+        kill it discards them, and so can follow its successor.
+        """
+        host = self._local.host
+        runner = self._local.runners[primary.number]
+        replica = primary.replica
+        assert replica is not None
+        reason = f"is cut off from its clients and replicas: {host.table.fitness[primary.number].reason}"
+
+        def fail() -> None:
+            runner.on_fault(replica, reason, Recovery.COMPONENT_FAILOVER)
+            runner.reconcile()
+
+        def on_killed(result: Ran) -> None:
+            if result.status or result.timed_out:
+                text = f"The primary on {primary.label} {reason}, but its kill {describe_failure(result)}"
+                self._context.log(LOG_WARNING, f"{text}; repair the link")
+            else:
+                fail()
+
+        if is_redis(primary):
+            fail()
+        else:
+            request = host.dispatcher.register(on_killed)
+            host.programs.run(request, KILL_PREFIX + replica.name, kill_command(replica), KILL_TIMEOUT)
 
     def _time_demotion(self, move: _OwnMove, unit: Unit) -> None:
         table = self._status.table
@@ -156,3 +229,13 @@ class PlannedMoves:
             move.measure_at = now + RETRY_PAUSE
             move.catch_up = None
         return True
+
+
+def _could_fail_over(table: Table, primary: Unit, target: Unit) -> bool:
+    """Return True if only the primary has lost its link, and the target can take over as after a crash."""
+    own = reported(table, primary)
+    replica = reported(table, target)
+    if own is None or replica is None or not has_lost_link(table, primary) or has_lost_link(table, target):
+        return False
+    # A MariaDB that has stopped waiting for its replicas may have acknowledged writes that they lack.
+    return replica.is_applying and (is_redis(primary) or own.is_waiting)

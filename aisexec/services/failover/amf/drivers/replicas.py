@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from aisexec.config.types.cluster import META, NODE_LIST, Component, Group, Unit
+from aisexec.config.types.cluster import META, NODE_LIST, OCF_ROOT, Component, Group, Unit
+from aisexec.services.base.programs import NODE_CHECK_PREFIX, Command
 from aisexec.services.failover.amf.messages import AGENT_OPERATIONS
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.services.failover.amf.table.promotions import is_demoted
@@ -19,6 +20,12 @@ from aisexec_ipc.structure import NamedTuple
 
 LEGACY_ROLES: Final = {"promoted": "master", "unpromoted": "slave"}
 """Maps role names to Pacemaker's legacy names. Many agents understand only the legacy names."""
+
+KILL_PREFIX: Final = f"{NODE_CHECK_PREFIX}kill of "
+"""The guard runs `kill_command` under this prefix and the replica's name, beside the agent's actions."""
+
+KILL_SCRIPT: Final = '. "$OCF_ROOT/lib/heartbeat/mysql-common.sh"; kill -KILL "$(cat "$OCF_RESKEY_pid")"'
+"""The agent's library supplies the default of the parameter `pid`, which distributions patch."""
 
 Lists = dict[str, list[str]]
 """The node names for each notify variable, such as `promoted` or `stop`."""
@@ -180,3 +187,9 @@ def _variables(component: Component, lists: Mapping[str, Sequence[str]]) -> dict
         variables[f"{META}notify_{what}_uname"] = " ".join(nodes) or " "
         variables[f"{META}notify_{what}_resource"] = " ".join([resource] * len(nodes)) or " "
     return variables
+
+
+def kill_command(component: Component) -> Command:
+    """Return the command that kills a MariaDB server, for which its agent has no action."""
+    env = {"OCF_ROOT": OCF_ROOT} | {name: value for name, value in component.env if name == "OCF_RESKEY_pid"}
+    return Command(("/bin/sh", "-c", KILL_SCRIPT), env, keeps=False, leased=False)

@@ -91,6 +91,10 @@ def carry_out(table: Table, command: AdminCommand, time: int) -> None:
         table.attributes.put(table.record_key(group), record.text, record.version)
         if table.chooses_primary(group):
             delete_stale_positions(table, group, time)
+        source, destination = units_to_swap(table, command)
+        assert destination is not None
+        if source is not None and source != destination and table.may_be_active(source):  # it has no link
+            updates.swap_units(table, source, destination)
         table.mark_group(group.number)
     elif operation is Operation.SG_ADJUST:
         for unit in units_of(table.cluster, target):
