@@ -20,10 +20,10 @@ from aisexec.services.failover.amf.admin.operations import (
     waits_of_request,
 )
 from aisexec.services.failover.amf.admin.pending import NO_QUORUM, PendingCommands
+from aisexec.services.failover.amf.admin.planned_moves import ReplicaWait
 from aisexec.services.failover.amf.admin.restart_plan import WithDefaults, restart_plan
 from aisexec.services.failover.amf.admin.standby_plan import standby_plan
 from aisexec.services.failover.amf.admin.status import status_rows
-from aisexec.services.failover.amf.admin.untold_targets import ReplicaWait
 from aisexec.services.failover.amf.admin.what_if import what_if
 from aisexec.services.failover.amf.admin.why import why
 from aisexec.services.failover.amf.cluster.planned_moves import PlannedMoves

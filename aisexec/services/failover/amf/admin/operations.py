@@ -9,12 +9,17 @@ from __future__ import annotations
 from typing import Final
 
 from aisexec.config.types.cluster import Unit
-from aisexec.services.failover.amf.admin.planned_moves import danger_of_leaving, tie_to_leader
+from aisexec.services.failover.amf.admin.planned_moves import (
+    ReplicaWait,
+    danger_of_leaving,
+    replica_waits,
+    tie_to_leader,
+    unready_target,
+)
 from aisexec.services.failover.amf.admin.service_maintenance import (
     disturbed_maintenance,
     obstacle_to_maintenance,
 )
-from aisexec.services.failover.amf.admin.untold_targets import ReplicaWait, replica_waits, unready_target
 from aisexec.services.failover.amf.health.replicas import has_trouble, repair_replica, switchover_by_hand
 from aisexec.services.failover.amf.messages import AdminCommand, TroubleCause
 from aisexec.services.failover.amf.names import EntityRef, in_words, units_of
