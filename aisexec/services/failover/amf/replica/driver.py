@@ -26,9 +26,11 @@ from aisexec.services.failover.amf.drivers.ocf import Action
 from aisexec.services.failover.amf.drivers.replicas import Notification
 from aisexec.services.failover.amf.messages import NotifyAgents
 from aisexec.services.failover.amf.positions import database_of
-from aisexec.services.failover.amf.replica.owed_notifications import OwedNotifications
-from aisexec.services.failover.amf.replica.own_last_position import OwnLastPosition
-from aisexec.services.failover.amf.replica.own_view import OwnView
+from aisexec.services.failover.amf.replica.own_attributes import (
+    OwnLastPosition,
+    OwnView,
+    PendingNotifications,
+)
 from aisexec.services.failover.amf.replica.role import Change, ReplicaRole
 from aisexec.services.failover.amf.reports import Current
 from aisexec.services.failover.amf.table.promotions import Promotion, promotions
@@ -48,7 +50,7 @@ class ReplicaDriver(AgentDriver):
         self.preparing_for: list[str] | None = None
         """The primaries that the running `prepare` command was told of, or None if no such command runs."""
         self.view = OwnView(env)
-        self.owed = OwedNotifications(env)
+        self.pending = PendingNotifications(env)
         self.last_position = OwnLastPosition(env)
         self.left_behind: frozenset[int] = frozenset()
         """The nodes that lack that position, while the demotion waits for them to become stale."""
@@ -109,7 +111,7 @@ class ReplicaDriver(AgentDriver):
         if problem := (yield from super()._run_start(component)):
             return problem
         if named := named & self._confirmed_promotions(component):
-            self.view.on_told(named)
+            self.view.on_notified(named)
         if component.promotes:
             self.awaits_first_promotion = not named
         self._notify_after(component, "start", is_announced=is_announced)
@@ -187,7 +189,7 @@ class ReplicaDriver(AgentDriver):
             return self._describe(result, "promote", timeout, "timeouts")
         if self.has_notify_action(component):
             self.view.on_promoted()
-            self.owed.replace({})
+            self.pending.replace({})
         else:
             self._forget_primaries(component)
         self._notify_after(component, "promote", is_announced=is_announced)
@@ -256,7 +258,7 @@ class ReplicaDriver(AgentDriver):
         """Record that a replica is no primary, and has run beside none."""
         if component.promotes:
             self._clear_view(component)
-            self.owed.replace({})
+            self.pending.replace({})
 
     def _confirmed_promotions(self, component: Component) -> set[Promotion]:
         """Return the promotions that the variables of a start action and crm_mon would name now."""

@@ -63,7 +63,7 @@ class ExtraQueries:
 
 
 def _is_owed_post_demote(unit: LocalUnit) -> bool:
-    return unit.is_running_standby and any("demote" in owed for owed in unit.agent.owed.current.values())
+    return unit.is_running_standby and any("demote" in owed for owed in unit.agent.pending.current.values())
 
 
 def apply_before_stop(unit: LocalUnit) -> Task:

@@ -23,7 +23,7 @@ from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.drivers.replicas import Notification
 from aisexec.services.failover.amf.messages import Wait, WaitReason
 from aisexec.services.failover.amf.positions import mariadb
-from aisexec.services.failover.amf.replica.owed_notifications import END_OF_PRIMARY
+from aisexec.services.failover.amf.replica.own_attributes import END_OF_PRIMARY
 from aisexec.services.failover.amf.replica.poller import ANSWER_TIME
 from aisexec.services.failover.amf.runner.replica_backlog import ExtraQueries
 from aisexec.services.failover.amf.runner.replica_failed_checks import FailedChecks
@@ -47,7 +47,7 @@ class FormerPrimaries:
 
     def __init__(self, unit: LocalUnit, on_change: Callable[[], None]) -> None:
         self._unit = unit
-        self._owed = unit.agent.owed
+        self._owed = unit.agent.pending
         self._on_change = on_change
         self._queued: set[tuple[int, str]] = set()
         """The node and the operation of each owed notification whose action has not ended yet."""

@@ -169,7 +169,7 @@ class Follower:
             view.clear(is_notified=True)
         elif latest and self._may_repeat:
             self._is_view_assumed = True
-            view.on_told(latest)
+            view.on_notified(latest)
 
     def _set_target(self, target: Promotion | None) -> None:
         host = self._unit.env.host
@@ -202,7 +202,7 @@ class Follower:
     def _on_result(self, target: Promotion, result: Ran) -> None:
         self._request = 0
         if has_succeeded(result):
-            self._unit.agent.view.on_told({target})
+            self._unit.agent.view.on_notified({target})
         else:
             self._retry_timer = self._unit.env.host.context.call_later(self._delay, self._on_retry_due)
             self._delay = min(2 * self._delay, RETRY_DELAY_MAX)
