@@ -6,7 +6,7 @@ from aisexec.config.types.cluster import META
 from aisexec.services.failover.amf.cluster.replica_lag import LAG_MAX
 from aisexec.services.failover.amf.limits import FOLLOW_TIME, MOVE_WAIT_MAX
 from aisexec.services.failover.amf.replica.own_attributes import OwnView
-from aisexec.services.failover.amf.runner.replica_told import Follower
+from aisexec.services.failover.amf.runner.replica_notifications import Follower
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health

@@ -37,7 +37,7 @@ from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
 from aisexec.services.failover.amf.runner.inventory import Inventory
 from aisexec.services.failover.amf.runner.leftovers import Outlook
 from aisexec.services.failover.amf.runner.recovery import FailureCount, RestartLoop
-from aisexec.services.failover.amf.runner.replica_owed import FormerPrimaries
+from aisexec.services.failover.amf.runner.replica_notifications import FormerPrimaries
 from aisexec.services.failover.amf.runner.sweeper import Sweeper
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
@@ -372,7 +372,7 @@ def _amf_early_post_demote() -> Patches:
 
     def impatient(self: FormerPrimaries) -> None:
         update(self)
-        for nodeid in self._owed.current.keys() - self._unit.env.host.table.present:
+        for nodeid in self._pending.current.keys() - self._unit.env.host.table.present:
             self._run(nodeid, "demote", is_lost=True)
 
     return [(FormerPrimaries, "update", impatient)]

@@ -153,7 +153,7 @@ class OwnLastPosition(OwnAttribute):
 
 
 class PendingNotifications(OwnAttribute):
-    """Only the replica's own node reads the attribute. runner/replica_owed.py maintains it."""
+    """Only the replica's own node reads the attribute. runner/replica_notifications.py maintains it."""
 
     def __init__(self, env: UnitEnvironment) -> None:
         super().__init__(env, _pending_key)

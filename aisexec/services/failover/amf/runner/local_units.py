@@ -44,7 +44,7 @@ from aisexec.services.failover.amf.runner.maintenance_end import MaintenanceEnd
 from aisexec.services.failover.amf.runner.prober import Prober
 from aisexec.services.failover.amf.runner.recovery import Budget
 from aisexec.services.failover.amf.runner.replica_following import answer_after_demotion, awaits_demotion
-from aisexec.services.failover.amf.runner.replica_notify import run_notify_action
+from aisexec.services.failover.amf.runner.replica_notifications import run_notify_action
 from aisexec.services.failover.amf.runner.sweeper import BOOT_STRAY_KEY, Sweeper
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours

@@ -56,14 +56,15 @@ class ExtraQueries:
     def _is_due(self) -> bool:
         unit = self._unit
         table = unit.env.host.table
-        if not (_is_owed_post_demote(unit) and uses_positions(table, unit.group)):
+        if not (_is_post_demote_pending(unit) and uses_positions(table, unit.group)):
             return False
         has_ended = last_position(table, unit.group) is not None or not possible_primaries(table, unit.group)
         return has_ended and (may_lack_last_position(table, unit.config) or has_backlog(table, unit.config))
 
 
-def _is_owed_post_demote(unit: LocalUnit) -> bool:
-    return unit.is_running_standby and any("demote" in owed for owed in unit.agent.pending.current.values())
+def _is_post_demote_pending(unit: LocalUnit) -> bool:
+    pending = unit.agent.pending
+    return unit.is_running_standby and any("demote" in operations for operations in pending.current.values())
 
 
 def apply_before_stop(unit: LocalUnit) -> Task:
@@ -75,7 +76,7 @@ def apply_before_stop(unit: LocalUnit) -> Task:
 
 def _is_applying(unit: LocalUnit) -> bool:
     table = unit.env.host.table
-    if unit.mode is not Mode.RUN or unit.env.faults or not _is_owed_post_demote(unit):
+    if unit.mode is not Mode.RUN or unit.env.faults or not _is_post_demote_pending(unit):
         return False
     if has_applied_all(table, unit.config) or possible_primaries(table, unit.group):
         return False

@@ -15,7 +15,7 @@ from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.replica.role import Change
 from aisexec.services.failover.amf.replica.switchover import Attempt
 from aisexec.services.failover.amf.runner import replica_following, replica_going_back, waits
-from aisexec.services.failover.amf.runner.replica_owed import FormerPrimaries
+from aisexec.services.failover.amf.runner.replica_notifications import FormerPrimaries
 from aisexec.services.failover.amf.runner.replica_receipt import Receipt
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
