@@ -36,8 +36,8 @@ from aisexec.services.failover.amf.table.positions import (
     reported,
     uses_positions,
 )
+from aisexec.services.failover.amf.table.rollbacks import demoted_source, is_unfinished
 from aisexec.services.failover.amf.table.state import Table
-from aisexec.services.failover.amf.table.unfinished_moves import demoted_source, is_unfinished
 from aisexec.totem.types import LOG_WARNING
 
 REPEAT_INTERVAL: Final = 1.0

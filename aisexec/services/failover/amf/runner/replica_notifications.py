@@ -351,7 +351,7 @@ class FormerPrimaries:
 
     @property
     def _may_repeat_post_demote(self) -> bool:
-        """True if an action that has timed out stays pending, because the relay log has acknowledged writes."""
+        """True if a timed-out action stays pending, because the relay log has acknowledged writes."""
         replica = self._unit.replica
         if replica is None or not replica.known_agent.applies_in_post_demote:
             return False

@@ -14,7 +14,7 @@ from aisexec.services.failover.amf.messages import Wait
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.replica.role import Change
 from aisexec.services.failover.amf.replica.switchover import Attempt
-from aisexec.services.failover.amf.runner import replica_following, replica_going_back, waits
+from aisexec.services.failover.amf.runner import replica_following, replica_rollback, waits
 from aisexec.services.failover.amf.runner.replica_notifications import FormerPrimaries
 from aisexec.services.failover.amf.runner.replica_receipt import Receipt
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
@@ -42,7 +42,7 @@ class ReplicaTasks:
     def may_promote(self, replica: Component) -> Wait | None:
         """Return what `advance_promotion` has to wait for."""
         unit = self._unit
-        if unit.switchover.attempt in _TRIED or replica_going_back.must_announce(unit):
+        if unit.switchover.attempt in _TRIED or replica_rollback.must_announce(unit):
             return None
         return waits.may_promote(unit, replica)
 
@@ -56,7 +56,7 @@ class ReplicaTasks:
             # This can take minutes, in which the plan may change. An exit waits for a sleeping unit.
             unit.set_wait(self._former_primaries.wait)
             yield from self._env.waiter.sleep(replica_following.POLL_INTERVAL)
-        elif replica_going_back.must_announce(unit):
+        elif replica_rollback.must_announce(unit):
             # This is a task of its own, after which a switchover can still be given up.
             yield from unit.agent.announce(replica, "promote")
             unit.switchover.advance(Attempt.ANNOUNCED)

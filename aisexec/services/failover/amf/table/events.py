@@ -45,9 +45,9 @@ from aisexec.services.failover.amf.table.fitness import apply_fitness, forget_fi
 from aisexec.services.failover.amf.table.held_moves import on_target_level
 from aisexec.services.failover.amf.table.preferences import forget_ignored_preferences
 from aisexec.services.failover.amf.table.records import Phase
+from aisexec.services.failover.amf.table.rollbacks import on_move_overdue
 from aisexec.services.failover.amf.table.stamps import Stamps
 from aisexec.services.failover.amf.table.state import Table, has_one_primary
-from aisexec.services.failover.amf.table.unfinished_moves import on_move_overdue
 from aisexec.services.ledger.decision import Claim
 from aisexec_ipc.structure import NamedTuple
 

@@ -35,9 +35,9 @@ from aisexec.services.failover.amf.table.records import (
     PreviousActive,
 )
 from aisexec.services.failover.amf.table.role_checks import leader_problem
+from aisexec.services.failover.amf.table.rollbacks import demoted_source, roll_back_if_stale
 from aisexec.services.failover.amf.table.state import Table, has_single_active, scopes
 from aisexec.services.failover.amf.table.stop_causes import record_causes
-from aisexec.services.failover.amf.table.unfinished_moves import demoted_source, go_back_if_stale
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState
 
 
@@ -61,7 +61,7 @@ def _schedule_group(table: Table, group: Group) -> None:
         table.dirty_groups[group.number] = None
         return
     neutralise_scores(table, group)
-    go_back_if_stale(table, group)
+    roll_back_if_stale(table, group)
     units = candidates(table, group)
     before = {number: table.plan[number] for number in group.instances}
     if group.adjusts and group.number not in table.maintained and table.is_confirmed(group):

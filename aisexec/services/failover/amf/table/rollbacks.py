@@ -1,9 +1,9 @@
 """Returns a service to its demoted primary if the successor does not get the last writes in time.
 
-The demoted primary keeps its assignment for that purpose, even if a standby has locked its node. Going back
+The demoted primary keeps its assignment for that purpose, even if a standby has locked its node. The rollback
 removes that lock.
 
-An automatic move, such as a failback, waits for its target without a limit. If it goes back, it is not
+An automatic move, such as a failback, waits for its target without a limit. After a rollback, it is not
 repeated for five minutes.
 """
 
@@ -87,17 +87,17 @@ def is_unfinished(table: Table, source: Unit) -> bool:
 
 
 def on_move_overdue(table: Table, message: MoveOverdue, time: int) -> None:
-    """Go back, unless the move has advanced since the message was sent."""
+    """Roll back, unless the move has advanced since the message was sent."""
     unit = table.cluster.units[message.unit]
     group = table.cluster.groups[unit.group]
     if demoted_source(table, group) is not unit or not is_unfinished(table, unit):
         return
     if table.assignments[group.instances[0]][unit.number].serial == message.serial:
-        _go_back(table, unit, f"had not applied the last writes after {MOVE_FINISH_MAX:g} s", time)
+        _roll_back(table, unit, f"had not applied the last writes after {MOVE_FINISH_MAX:g} s", time)
 
 
-def go_back_if_stale(table: Table, group: Group) -> None:
-    """Go back at once if the successors have not received the last writes, because they never will."""
+def roll_back_if_stale(table: Table, group: Group) -> None:
+    """Roll back at once if the successors have not received the last writes, because they never will."""
     source = demoted_source(table, group)
     if source is None or awaits_successor(table, group) or not is_source(table, source):
         return
@@ -105,7 +105,7 @@ def go_back_if_stale(table: Table, group: Group) -> None:
     targets = _successors(table, source) if _locks(table, source) else _targets(table, source)
     if all(table.data_state(group, unit.nodeid) is DataState.STALE for unit in targets):
         demoted_at = table.assignments[group.instances[0]][source.number].since
-        _go_back(table, source, "had not received the last writes", demoted_at)
+        _roll_back(table, source, "had not received the last writes", demoted_at)
 
 
 def _targets(table: Table, source: Unit) -> list[Unit]:
@@ -113,7 +113,7 @@ def _targets(table: Table, source: Unit) -> list[Unit]:
     return [target] if target else list(_successors(table, source))
 
 
-def _go_back(table: Table, source: Unit, cause: str, time: int) -> None:
+def _roll_back(table: Table, source: Unit, cause: str, time: int) -> None:
     group = table.cluster.groups[source.group]
     instance = group.instances[0]
     text = f"{MOVE_ABANDONED}{' and '.join(unit.label for unit in _targets(table, source))} {cause}"
