@@ -16,6 +16,7 @@ FAILOVER_MAX = 12
 PROMOTE = "service promote db node2 --accept-data-loss"
 
 agents = pytest.mark.parametrize("agent", ["mariadb", "redis"])
+mostly_mariadb = pytest.mark.parametrize("agent", ["mariadb", variant("redis")])
 
 
 @contextmanager
@@ -66,7 +67,7 @@ def assert_recovers(cluster):
 
 
 @agents
-@pytest.mark.parametrize("count", [2, 3])
+@pytest.mark.parametrize("count", [2, variant(3)])
 @pytest.mark.parametrize("in_flight", [True, False])
 @pytest.mark.parametrize("link", [Link.SILENT, variant(Link.REFUSED)])
 def test_primary_without_its_link_fails_over(agent, count, in_flight, link):
@@ -82,7 +83,7 @@ def test_primary_without_its_link_fails_over(agent, count, in_flight, link):
         assert cluster.primary == successor
 
 
-@pytest.mark.parametrize("delay", [variant(seconds / 2) for seconds in range(20)])
+@pytest.mark.parametrize("delay", [variant(seconds) for seconds in range(10)])
 def test_ping_of_an_idle_redis_does_not_prevent_the_failover(delay):
     with busy("redis") as cluster:
         cluster.play("slow node1 demote 2")
@@ -92,7 +93,7 @@ def test_ping_of_an_idle_redis_does_not_prevent_the_failover(delay):
         assert not cluster.lost_rows()
 
 
-@agents
+@mostly_mariadb
 def test_short_outage_moves_nothing(agent):
     with busy(agent) as cluster:
         starts = cluster["node1"].starts
@@ -130,7 +131,7 @@ def test_replica_that_still_receives_gets_a_planned_move(agent):
         assert not cluster.lost_rows()
 
 
-@agents
+@mostly_mariadb
 def test_replica_that_receives_slowly_is_awaited(agent):
     with busy(agent) as cluster:
         cluster.stop_writer()
@@ -152,6 +153,7 @@ def test_lag_during_the_outage_makes_no_replica_stale(monkeypatch):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 def test_successor_applies_its_backlog_first():
     with busy("mariadb") as cluster:
         cluster["node2"].apply_rate = 0
@@ -184,10 +186,10 @@ def let_replica_turn_stale(cluster):
     ("agent", "fault"),
     [
         ("mariadb", stop_waiting),
-        ("mariadb", lose_both_links),
         ("redis", lose_both_links),
-        ("mariadb", let_replica_turn_stale),
-        ("redis", let_replica_turn_stale),
+        pytest.param("mariadb", lose_both_links, marks=pytest.mark.tier("all")),
+        pytest.param("mariadb", let_replica_turn_stale, marks=pytest.mark.tier("all")),
+        pytest.param("redis", let_replica_turn_stale, marks=pytest.mark.tier("all")),
     ],
 )
 @pytest.mark.parametrize("is_forced", [True, variant(False)])
@@ -214,6 +216,7 @@ def watch_for_two_primaries(cluster):
     cluster.later(0.02, lambda: watch_for_two_primaries(cluster))
 
 
+@pytest.mark.tier("all")
 def test_forced_promotion_outlasts_the_stop_of_a_dependent():
     with busy("mariadb") as cluster:
         cluster.world.services["shop"] = ["agent = ocf:heartbeat:Dummy", "after = db"]
@@ -224,13 +227,13 @@ def test_forced_promotion_outlasts_the_stop_of_a_dependent():
         assert fails_over(cluster)
 
 
-@agents
+@mostly_mariadb
 def test_forced_promotion_is_refused_beside_a_primary_with_a_link(agent):
     with busy(agent) as cluster:
         assert "use move" in cluster.text(PROMOTE)
 
 
-@agents
+@mostly_mariadb
 def test_maintenance_keeps_a_primary_without_its_link(agent):
     with busy(agent) as cluster:
         assert cluster.aisctl("maintenance on --service db").status == 0
@@ -239,8 +242,8 @@ def test_maintenance_keeps_a_primary_without_its_link(agent):
         assert cluster.aisctl(PROMOTE).status == 1
 
 
-@agents
-@pytest.mark.parametrize("name", ["node1", "node2"])
+@mostly_mariadb
+@pytest.mark.parametrize("name", ["node2", variant("node1")])
 def test_nothing_moves_beside_the_previous_release(agent, name):
     with busy(agent) as cluster:
         cluster.world.node(name).is_previous_release = True

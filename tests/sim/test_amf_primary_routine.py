@@ -5,6 +5,7 @@ import pytest
 from aisexec.config.types.options import AMF_CONF
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.notifier import BEGINS
+from tests.conftest import variant
 from tests.harness.shared.sim.databases import databases
 
 HOOK = "on_active = /bin/active"
@@ -36,7 +37,7 @@ def roll_back_a_move(cluster):
     assert cluster.aisctl("service move db node2").status == 1
 
 
-@pytest.mark.parametrize("agent", ["mariadb", "redis"])
+@pytest.mark.parametrize("agent", ["mariadb", variant("redis")])
 @pytest.mark.parametrize("act", [restart, restart_in_maintenance, roll_back_a_move])
 def test_hook_runs_once_for_each_start_or_promotion_of_the_primary(agent, act):
     with databases(2, agent, lines=("every = 2s", "address = 192.0.2.26/24", HOOK)) as cluster:

@@ -2,7 +2,6 @@
 
 A primary is *cut off* if the link of its virtual IP is down, and its replicas receive nothing. No target can
 catch up then, so the primary fails, and its successor is chosen as after a crash.
-<!-- promise: amf-cut-off-primary -->
 """
 
 from __future__ import annotations
