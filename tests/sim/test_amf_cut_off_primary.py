@@ -61,6 +61,7 @@ def assert_stays(cluster, seconds):
 
 
 def assert_recovers(cluster):
+    assert cluster.wait(lambda: not any(one.reason for one in cluster.table().fitness.values()))
     assert cluster.wait(lambda: len(cluster.current()) == len(cluster.servers), 150), cluster.text()
     assert cluster.aisctl("status --wait").status == 0, cluster.text()
     assert not cluster.lost_rows()
