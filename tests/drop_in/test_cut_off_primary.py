@@ -100,7 +100,7 @@ def test_mariadb(tmp_path):
         database.sql(old, "insert into d.other values (2)")
         database.wait(lambda: "out of date" in database.aisctl("service why db")[1])
         assert database.with_address() == [old]
-        database.order(f"service promote db {replica} --accept-data-loss")
+        database.order(f"service promote db {replica} --accept-data-loss --yes")
         database.await_writes()
         assert database.with_address() == [replica]
         assert database.sql(old, "select @@read_only") in ("1", "ON")

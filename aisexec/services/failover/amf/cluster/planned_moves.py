@@ -16,7 +16,7 @@ from aisexec.services.base.programs import Ran, describe_failure
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.catch_up import POLL_INTERVAL, CatchUp, Progress
 from aisexec.services.failover.amf.cluster.status import NodeStatus
-from aisexec.services.failover.amf.drivers.replicas import KILL_PREFIX, kill_command
+from aisexec.services.failover.amf.drivers.replicas import KILL_MARIADB, KILL_PREFIX, KILL_REDIS, kill_command
 from aisexec.services.failover.amf.limits import MOVE_FINISH_MAX
 from aisexec.services.failover.amf.messages import (
     MoveOverdue,
@@ -167,10 +167,10 @@ class PlannedMoves:
             self._measure(move, primary, target)
 
     def _fail(self, primary: Unit) -> None:
-        """Fail a primary that is cut off. MariaDB is killed first.
+        """Kill the server of a primary that is cut off, and then fail its unit.
 
-        Its demotion would wait for the commits that no replica has got, and then acknowledge them. After a
-        kill it discards them, and so can follow its successor.
+        A clean stop would wait for the replicas. MariaDB would then acknowledge the commits that they lack,
+        whereas it discards them after a kill, and so can follow its successor.
         """
         host = self._local.host
         runner = self._local.runners[primary.number]
@@ -178,22 +178,17 @@ class PlannedMoves:
         assert replica is not None
         reason = f"is cut off from its clients and replicas: {host.table.fitness[primary.number].reason}"
 
-        def fail() -> None:
-            runner.on_fault(replica, reason, Recovery.COMPONENT_FAILOVER)
-            runner.reconcile()
-
         def on_killed(result: Ran) -> None:
-            if result.status or result.timed_out:
+            if (result.status or result.timed_out) and not is_redis(primary):
                 text = f"The primary on {primary.label} {reason}, but its kill {describe_failure(result)}"
                 self._context.log(LOG_WARNING, f"{text}; repair the link")
             else:
-                fail()
+                runner.on_fault(replica, reason, Recovery.COMPONENT_FAILOVER)
+                runner.reconcile()
 
-        if is_redis(primary):
-            fail()
-        else:
-            request = host.dispatcher.register(on_killed)
-            host.programs.run(request, KILL_PREFIX + replica.name, kill_command(replica), KILL_TIMEOUT)
+        command = kill_command(replica, KILL_REDIS if is_redis(primary) else KILL_MARIADB)
+        request = host.dispatcher.register(on_killed)
+        host.programs.run(request, KILL_PREFIX + replica.name, command, KILL_TIMEOUT)
 
     def _time_demotion(self, move: _OwnMove, unit: Unit) -> None:
         table = self._status.table

@@ -24,8 +24,13 @@ LEGACY_ROLES: Final = {"promoted": "master", "unpromoted": "slave"}
 KILL_PREFIX: Final = f"{NODE_CHECK_PREFIX}kill of "
 """The guard runs `kill_command` under this prefix and the replica's name, beside the agent's actions."""
 
-KILL_SCRIPT: Final = '. "$OCF_ROOT/lib/heartbeat/mysql-common.sh"; kill -KILL "$(cat "$OCF_RESKEY_pid")"'
+KILL_MARIADB: Final = '. "$OCF_ROOT/lib/heartbeat/mysql-common.sh"; kill -KILL "$(cat "$OCF_RESKEY_pid")"'
 """The agent's library supplies the default of the parameter `pid`, which distributions patch."""
+
+KILL_REDIS: Final = (
+    'kill -KILL "$(cat "${OCF_RESKEY_rundir:-/var/run/$0}/${OCF_RESKEY_pidfile_name:-$0-server.pid}")"'
+)
+"""The defaults follow the agent's name."""
 
 Lists = dict[str, list[str]]
 """The node names for each notify variable, such as `promoted` or `stop`."""
@@ -189,7 +194,7 @@ def _variables(component: Component, lists: Mapping[str, Sequence[str]]) -> dict
     return variables
 
 
-def kill_command(component: Component) -> Command:
-    """Return the command that kills a MariaDB server, for which its agent has no action."""
-    env = {"OCF_ROOT": OCF_ROOT} | {name: value for name, value in component.env if name == "OCF_RESKEY_pid"}
-    return Command(("/bin/sh", "-c", KILL_SCRIPT), env, keeps=False, leased=False)
+def kill_command(component: Component, script: str) -> Command:
+    """Return the command that kills a replica's server, for which its agent has no action."""
+    argv = "/bin/sh", "-c", script, component.instantiate[0].rpartition("/")[2]
+    return Command(argv, {"OCF_ROOT": OCF_ROOT, **dict(component.env)}, keeps=False, leased=False)
