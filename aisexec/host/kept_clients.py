@@ -1,7 +1,8 @@
 """Keeps the program of a repeated query running, because its start costs several times more than a query.
 
 The guard runs the program as a resident check, with two named pipes as its input and its output. If an answer
-is late or incomplete, the input is closed. The program then ends as if it had been run for that query alone.
+is late, incomplete or marked as final, the input is closed. The program then ends as if it had been run for
+that query alone.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from contextlib import suppress
 from typing import Final
 
 from aisexec.host.watchers import READ, Loop, Watcher
-from aisexec.services.base.programs import LIFETIME, RESIDENT, Command, Ran
+from aisexec.services.base.programs import FINAL, LIFETIME, RESIDENT, Command, Ran
 
 WITH_PIPES: Final = ("/bin/sh", "-c", 'exec <"$0.in" >"$0.out" && echo && exec "$@"')
 """A prefix for the pipes' name and the command. The empty line says that both pipes are open."""
@@ -175,7 +176,10 @@ class KeptClients:
             client.has_opened = True
             client.remove_names()
             client.set_timer("close", CLOSE_TIME, client.close_input)
-        if client.asked and client.answer.endswith(f"{client.command.last_line}\n".encode()):
+        last_line = client.command.last_line
+        if client.answer.endswith(f"{FINAL}{last_line}\n".encode()):
+            client.close_input()
+        elif client.asked and client.answer.endswith(f"{last_line}\n".encode()):
             number, client.asked = client.asked, 0
             client.cancel("close")
             client.set_timer("end", IDLE_TIME, lambda: self._on_timeout(component))

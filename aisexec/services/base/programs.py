@@ -9,7 +9,7 @@ Times are seconds on the daemon's monotonic clock (Context.now).
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Protocol
+from typing import Final, Protocol
 
 from aisexec_guard.check_protocol import LIFETIME as LIFETIME
 from aisexec_guard.check_protocol import RESIDENT as RESIDENT
@@ -37,6 +37,9 @@ from aisexec_guard.protocol import StopPlan as StopPlan
 from aisexec_guard.protocol import StopSettings as StopSettings
 from aisexec_guard.protocol import Watched as Watched
 from aisexec_ipc.structure import NamedTuple
+
+FINAL: Final = "final-"
+"""Precedes `Command.last_line` in an answer after which the program must not be kept."""
 
 
 class Command(NamedTuple):

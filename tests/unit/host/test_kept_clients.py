@@ -7,7 +7,7 @@ import pytest
 
 from aisexec.host import kept_clients
 from aisexec.host.guard_files import record_of
-from aisexec.services.base.programs import NODE_CHECK_PREFIX, Ran
+from aisexec.services.base.programs import FINAL, NODE_CHECK_PREFIX, Ran
 from aisexec_tools.testing.cleanup import clean_up_node
 from tests.harness.shared.unit.host_programs import TIMEOUT, Service, shell
 from tests.unit.guard.client import alive
@@ -53,6 +53,14 @@ def test_one_program_answers_until_the_command_changes(service):
     (pid,) = {pid_that_answers(service, number) for number in (1, 2, 3)}
     assert pid_that_answers(service, 4, f"{ANSWERS}; :") != pid
     await_exit(pid)
+
+
+def test_program_has_ended_when_its_final_answer_arrives(service):
+    send(service, 1, f"while read -r line; do echo $$; echo {FINAL}$line; done")
+    result = service.next()
+    pid = int(result.output.split()[0])
+    assert result == Ran(1, 0, False, f"{pid}\n{FINAL}end")
+    assert not alive(pid)
 
 
 def test_old_program_is_replaced(service, monkeypatch):
