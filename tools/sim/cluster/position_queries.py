@@ -61,8 +61,9 @@ class PositionQueries:
             process.finish(server.query_time, 1, "ERROR 1045 (28000): Access denied for user\n")
             return
         if server.query_error:
+            number = 1040 if server.query_error == "Too many connections" else 2002
             # redis-cli exits with 0 after an error.
-            status, prefix = (0, "ERR") if isinstance(server, Redis) else (1, "ERROR 1040 (08004):")
+            status, prefix = (0, "ERR") if isinstance(server, Redis) else (1, f"ERROR {number} (HY000):")
             process.finish(server.query_time, status, f"{prefix} {server.query_error}\n")
             return
         server.catch_up()

@@ -1,7 +1,7 @@
 """Holds back a command that would demote a sound primary, until the successor is nearly level.
 
 Nearly level means about two seconds behind. The command is refused if the target does not catch up at all for
-eight seconds, or if a position is unknown.
+eight seconds, or if a position is unknown. With the agent `mysql`, an unknown position only warns.
 """
 
 from __future__ import annotations
@@ -27,7 +27,13 @@ from aisexec.services.failover.amf.table.commands import units_to_swap
 from aisexec.services.failover.amf.table.fitness import has_lost_link
 from aisexec.services.failover.amf.table.forecast import plan_without
 from aisexec.services.failover.amf.table.held_moves import planned_primary
-from aisexec.services.failover.amf.table.positions import follows, report_of, uses_positions
+from aisexec.services.failover.amf.table.positions import (
+    follows,
+    report_of,
+    reported,
+    reports_positions,
+    uses_positions,
+)
 from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.errors import CsError
@@ -70,17 +76,27 @@ class LevelTargets:
             self._catch_ups[primary.number] = catch_up, targets
             progress = catch_up.advance(targets)
             label = table.cluster.groups[primary.group].label
-            if progress is Progress.LEVEL:
+            if progress is Progress.LEVEL or _only_warns(table, catch_up, targets, progress):
                 continue
             cause, advice = _cause(table, catch_up, targets[0], is_stuck=progress is Progress.STUCK)
             self.progress.append(f"{CATCHING_UP}{label}: {cause}.")
             if progress is Progress.STUCK:
                 if command.operation is not Operation.SI_SWAP:
                     advice |= accept_outage(table, primary)
-                if has_lost_link(table, primary):
+                group = table.cluster.groups[primary.group]
+                if has_lost_link(table, primary) and uses_positions(table, group):
                     given = Condition(Fact.DATA_LOST, (primary.node,))
-                    advice |= Advice.of(promote(table.cluster.groups[primary.group], targets[0], given=given))
+                    advice |= Advice.of(promote(group, targets[0], given=given))
                 self.refusal = f"{label} stays on {primary.label}, because {cause}; {advice.clause}"
+
+
+def _only_warns(table: Table, catch_up: CatchUp, targets: list[Unit], progress: Progress) -> bool:
+    """Return True if a position is unknown, and the service does not depend on its positions."""
+    if uses_positions(table, table.cluster.groups[catch_up.primary.group]):
+        return False
+    units = catch_up.primary, *targets
+    is_silent = progress is Progress.STUCK and not all(map(catch_up.is_known, units))
+    return is_silent or any(reported(table, unit) is None for unit in units)
 
 
 def _cause(table: Table, catch_up: CatchUp, target: Unit, *, is_stuck: bool) -> tuple[str, Advice]:
@@ -103,7 +119,8 @@ def _cause(table: Table, catch_up: CatchUp, target: Unit, *, is_stuck: bool) -> 
     if not distance:
         return f"{replica} is not known to have all acknowledged writes", advice
     units = catch_up.database.distance_unit
-    behind = f"{replica} is {distance} {units.removesuffix('s') if distance == 1 else units} behind"
+    amount = f"{distance} {units.removesuffix('s') if distance == 1 else units} " if units else ""
+    behind = f"{replica} is {amount}behind"
     return (f"{behind}, and does not gain" if is_stuck else behind), advice
 
 
@@ -131,7 +148,7 @@ def _is_measurable(table: Table, primary: Unit) -> bool:
     """Return True if a unit is a confirmed primary that reports its position, and could be demoted."""
     group = table.cluster.groups[primary.group]
     is_primary = primary.number in table.actives(group.instances[0])
-    return is_primary and uses_positions(table, group) and table.can_stop(primary)
+    return is_primary and reports_positions(table, group) and table.can_stop(primary)
 
 
 def _could_succeed(table: Table, unit: Unit) -> bool:

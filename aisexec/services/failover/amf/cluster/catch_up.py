@@ -19,7 +19,7 @@ from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.limits import MOVE_WAIT_MAX
 from aisexec.services.failover.amf.messages import QueryPositions, Send
-from aisexec.services.failover.amf.positions import database_of
+from aisexec.services.failover.amf.positions import queried_database
 from aisexec.services.failover.amf.table.positions import follows, reported
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec_ipc.structure import NamedTuple
@@ -73,7 +73,7 @@ class CatchUp:
         self, context: Context, status: NodeStatus, send: Send, queried: Mapping[int, int], primary: Unit
     ) -> None:
         assert primary.replica is not None
-        database = database_of(primary.replica)
+        database = queried_database(primary.replica)
         assert database is not None
         self.primary = primary
         self.database = database

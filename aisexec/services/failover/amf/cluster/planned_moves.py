@@ -33,6 +33,7 @@ from aisexec.services.failover.amf.table.positions import (
     is_redis,
     report_of,
     reported,
+    reports_positions,
     uses_positions,
 )
 from aisexec.services.failover.amf.table.rollbacks import demoted_source, is_unfinished
@@ -124,7 +125,7 @@ class PlannedMoves:
             self._context.call_later(0, partial(self._confirm, unit))  # the report has to be sent first
 
     def _confirm(self, unit: LocalUnit) -> None:
-        if not unit.records.is_removed and uses_positions(self._status.table, unit.group):
+        if not unit.records.is_removed and reports_positions(self._status.table, unit.group):
             self._send(PositionQueried(unit.config.number))
 
     def _advance(self, group: Group, unit: Unit) -> bool:

@@ -13,7 +13,7 @@ from aisexec.services.failover.amf.cluster.lag_meter import Lag, LagMeter
 from aisexec.services.failover.amf.cluster.silent_primary import SilentPrimary
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.messages import PositionReport
-from aisexec.services.failover.amf.positions import REDIS, ServerState
+from aisexec.services.failover.amf.positions import MARIADB, ServerState
 from aisexec.services.failover.amf.replica.poller import QUERY_INTERVAL, Answer
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
@@ -22,6 +22,7 @@ from aisexec.services.failover.amf.table.positions import (
     primary_of,
     report_of,
     reported,
+    reports_positions,
     uses_positions,
 )
 from aisexec.services.failover.amf.table.promotions import is_told, possible_primaries, promotions
@@ -31,7 +32,7 @@ RECEIVE_TIME_MAX: Final = 5.0
 """The seconds within which a replica has to receive what the primary has reported, or it is stale."""
 
 REDIS_RECEIVE_TIME_MAX: Final = 30.0
-"""The same for Redis, whose primary never waits for a replica."""
+"""The same where a primary never waits for a replica. With `mysql`, it only degrades the service."""
 
 JOIN_TIME: Final = 3.0
 """The seconds after a start or a promotion that a server gets to connect, or to have its hook run."""
@@ -64,7 +65,7 @@ class _Replica:
 
     @property
     def receive_time_max(self) -> float:
-        return REDIS_RECEIVE_TIME_MAX if self.unit.position.database is REDIS else RECEIVE_TIME_MAX
+        return RECEIVE_TIME_MAX if self.unit.position.database is MARIADB else REDIS_RECEIVE_TIME_MAX
 
 
 class PositionReports:
@@ -75,7 +76,7 @@ class PositionReports:
         self._local = local
         self._context = local.host.context
         self._replicas: dict[int, _Replica] = {}
-        """The local replicas whose groups use positions, by the group's number."""
+        """The local replicas whose groups report positions, by the group's number."""
         self._on_answer = on_answer
         self._timer: Alarm | None = None
         local.neighbours.on_position.append(lambda _: on_answer())
@@ -94,7 +95,7 @@ class PositionReports:
         """Return the other nodes whose positions do not allow their replicas to be current."""
         table = self._status.table
         replica = self._replicas.get(group.number)
-        if replica is None:
+        if replica is None or not uses_positions(table, group):
             return set()
         if replica.keeping_up is None:
             nodes = set(table.nodes_of(group) - table.replica_record(group).current)
@@ -108,7 +109,7 @@ class PositionReports:
         table = self._status.table
         for group in groups:
             config = table.ties.units.get((group.number, self._status.nodeid))
-            if config is None or not uses_positions(table, group):
+            if config is None or not reports_positions(table, group):
                 self._replicas.pop(group.number, None)
                 continue
             if group.number not in self._replicas:
@@ -156,14 +157,25 @@ class PositionReports:
                 continue
             recent.append((self._context.now, report))
             if report.state:
+                self._note_receipt(replica, unit, report.state[0])
                 replica.last_known[unit.nodeid] = report.state[0]
             if replica.keeping_up is not None and _calls_for_verdict(table, unit, report):
                 replica.unit.position.refresh()
 
+    def _note_receipt(self, replica: _Replica, unit: Unit, state: ServerState) -> None:
+        """Take new writes on another node's replica as a sign that the local primary serves."""
+        position = replica.unit.position
+        before = replica.last_known.get(unit.nodeid)
+        is_own_replica = replica.unit.is_own_primary and follows(self._status.table, unit)
+        if before is None or position.queried is None or not is_own_replica:
+            return
+        if position.queried.distance(before.received, state.received):
+            position.served_at = self._context.now
+
     def _note_primary(self, replica: _Replica, group: Group, config: Unit) -> None:
         table = self._status.table
         primary = primary_of(table, group)
-        database = replica.unit.position.database
+        database = replica.unit.position.queried
         if primary is None or primary is config or database is None:
             replica.metered = replica.meter = None
             replica.lag = Lag()
@@ -184,11 +196,11 @@ class PositionReports:
             return
         before = replica.answer.state
         state, began_at, _ = replica.answer = position.answer
-        if state is None or position.database is None:
+        if state is None:
             return
         if replica.meter is not None:
             replica.lag = replica.meter.measure(state, began_at)
-        if not (state.is_writable and replica.unit.is_own_primary):
+        if position.database is None or not (state.is_writable and replica.unit.is_own_primary):
             return
         if replica.keeping_up is None or replica.keeping_up.run != state.run:
             replica.keeping_up = KeepingUp(position.database, state.run, before)

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Iterator
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.positions import MARIADB, database_of
 from aisexec.services.failover.amf.table.positions import (
     follows,
+    is_redis,
     primary_of,
     report_of,
     reported,
+    reports_positions,
     uses_positions,
 )
 from aisexec.services.failover.amf.table.replica_record import DataState
@@ -19,6 +21,7 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.failover.amf.table.stored_positions import followed_key
 from aisexec_ipc.layouts.amf import Presence
 from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Step, act, aisctl, configure
+from aisexec_ipc.status.rolling import LAG_UNKNOWN
 from aisexec_ipc.structure import NamedTuple
 
 HOOK: Final = 'on_active = mariadb -e "set global innodb_flush_log_at_trx_commit = 3"'
@@ -38,27 +41,27 @@ NO_CAUSE: Final = Cause()
 
 
 def following_problem(table: Table, unit: Unit) -> str:
-    """Return why a replica does not keep up with the primary, or may not, or else ""."""
-    return replica_cause(table, unit).text
+    """Return why a replica's position would keep it from taking over, or else ""."""
+    return replica_cause(table, unit).text if uses_positions(table, table.cluster.groups[unit.group]) else ""
 
 
 def replica_cause(table: Table, unit: Unit) -> Cause:
     """Return what is wrong with a member's replica beside a primary."""
     group = table.cluster.groups[unit.group]
-    primary = primary_of(table, group) if uses_positions(table, group) else None
+    primary = primary_of(table, group) if reports_positions(table, group) else None
     if primary is None or primary.number == unit.number or unit.nodeid not in table.present:
         return NO_CAUSE
     report = report_of(table, unit)
     state = reported(table, unit)
     if report is None or state is None:
-        return _unknown_position(table, unit)
+        return _unknown_position(table, unit) if uses_positions(table, group) else NO_CAUSE
     of_primary = report_of(table, primary)
     if of_primary is not None and unit.nodeid in of_primary.diverged and _is_mariadb(unit):
         rebuild = "save the writes that only the replica has, and replace its data by a copy of the primary's"
         text = f"its replica has diverged: it has writes that the primary on {primary.label} lacks"
         return Cause(text, _fix(unit, rebuild))
     has_work = state.is_following or state.applied != state.received
-    if _is_mariadb(unit) and has_work and not state.is_applying:
+    if not is_redis(unit) and has_work and not state.is_applying:
         # With GTIDs, a restart of the server or of both threads discards the relay log.
         resume = "remove the cause, and run `START SLAVE SQL_THREAD` in MariaDB"
         text = f"its replica has stopped applying writes{_in_brackets(state.error)}"
@@ -119,11 +122,12 @@ def failover_wait(table: Table, successor: Unit, lost: Container[int]) -> str:
 def is_settling(table: Table, unit: Unit, bad_disks: Container[int]) -> bool:
     """Return True if a running server's next queries should end a cause, or make its replica current."""
     group = table.cluster.groups[unit.group]
-    primary = primary_of(table, group) if uses_positions(table, group) else None
+    primary = primary_of(table, group) if reports_positions(table, group) else None
     if primary is None or table.units[unit.number].presence is not Presence.INSTANTIATED:
         return False
     cause = primary_cause(table, unit) if unit is primary else replica_cause(table, unit)
-    if cause.text or table.data_state(group, unit.nodeid) is not DataState.STALE:
+    is_stale = uses_positions(table, group) and table.data_state(group, unit.nodeid) is DataState.STALE
+    if cause.text or not is_stale:
         return cause.is_passing
     is_record_frozen = primary.nodeid in bad_disks or table.is_stalled(primary)
     return not (is_record_frozen or table.is_barred_by_agent(unit) or reported(table, primary) is None)
@@ -131,7 +135,7 @@ def is_settling(table: Table, unit: Unit, bad_disks: Container[int]) -> bool:
 
 def lags(table: Table, group: Group) -> dict[str, dict[str, int]]:
     """Return `ServiceHealth.lag`."""
-    primary = primary_of(table, group) if uses_positions(table, group) else None
+    primary = primary_of(table, group) if reports_positions(table, group) else None
     if primary is None or reported(table, primary) is None:
         return {}
     found = {}
@@ -140,6 +144,16 @@ def lags(table: Table, group: Group) -> dict[str, dict[str, int]]:
         if report is not None and report.primary == primary.nodeid:
             found[unit.label] = {"received": report.lag, "applied": report.apply_lag}
     return found
+
+
+def unknown_lags(table: Table) -> Iterator[str]:
+    """Yield a warning for each failed query of a service whose failover needs no positions."""
+    for unit in table.ties.replicas:
+        group = table.cluster.groups[unit.group]
+        report = report_of(table, unit)
+        if report is not None and report.problem and not uses_positions(table, group):
+            cause = f"on {unit.label}, {_unknown_position(table, unit).text}"
+            yield f"{LAG_UNKNOWN}{group.label}: {cause}. Check the replication before you move the service."
 
 
 def _unknown_position(table: Table, unit: Unit) -> Cause:

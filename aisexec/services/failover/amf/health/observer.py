@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.cluster.restarts import restart_warnings
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.agent_attributes import AgentAttributes
+from aisexec.services.failover.amf.health.following import unknown_lags
 from aisexec.services.failover.amf.health.ignored_rules import ignored_rules
 from aisexec.services.failover.amf.health.nodes import node_health
 from aisexec.services.failover.amf.health.notices import notice_problems, notice_warnings
@@ -321,4 +322,5 @@ class Observer:
                 f"If {' or '.join(view.names[host] for host in manual)} crashes, its services fail over only"
                 " after `aisctl node confirm-off`. Configure fencing to make that automatic."
             )
+        yield from unknown_lags(table)
         yield from ignored_rules(table, table.cluster.groups)

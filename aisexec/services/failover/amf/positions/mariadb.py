@@ -20,7 +20,7 @@ from functools import lru_cache
 from typing import Final
 
 from aisexec.config.types.cluster import OCF_ROOT
-from aisexec.services.base.programs import Command
+from aisexec.services.base.programs import FINAL, Command
 from aisexec.services.failover.amf.positions.types import (
     END,
     POSITION_MAX,
@@ -32,14 +32,31 @@ from aisexec.services.failover.amf.positions.types import (
 )
 from aisexec_ipc.structure import NamedTuple
 
+SESSION: Final = (
+    "set session sql_select_limit = 100,"
+    " @free = @@max_connections - (select variable_value from"
+    " /*M! information_schema.global_status */ /*!50708 performance_schema.global_status */"
+    " where variable_name = 'threads_connected');"
+    " set @is_kept = ifnull(@is_kept, @free >= 0);"
+    " select 'Too many connections' from dual where @free <= 0;"
+)
+"""Begins a query. MariaDB reads only the first comment, and MySQL only the second.
+
+The server admits one administrator beyond `max_connections`. A client that has come in as that one must leave
+after its answer. One that had an ordinary connection stays, because the application would take its place.
+"""
+
+LAST_WORD: Final = f"if(@is_kept, '{END}', '{FINAL}{END}')"
+
 QUERY: Final = (
-    "select 'settings', @@read_only, @@rpl_semi_sync_master_enabled, @@innodb_flush_log_at_trx_commit;"
+    f"{SESSION} select 'settings', @@read_only,"
+    " @@rpl_semi_sync_master_enabled, @@innodb_flush_log_at_trx_commit;"
     " select lower(variable_name),"
     " if(variable_name = 'uptime', unix_timestamp() - variable_value, variable_value)"
     " from information_schema.global_status"
     " where variable_name in ('uptime', 'rpl_semi_sync_master_status', 'rpl_semi_sync_master_no_tx');"
     " show slave status;"
-    f" select 'position', @@gtid_binlog_state, @@gtid_slave_pos, '{END}';\n"
+    f" select 'position', @@gtid_binlog_state, @@gtid_slave_pos, {LAST_WORD};\n"
 )
 """The position comes last, so it has every write that preceded `read_only`, the counter or a link's end.
 
@@ -84,6 +101,7 @@ CACHED_POSITIONS_MAX: Final = 256
 _GTID: Final = re.compile(r"([0-9]{1,10})-([0-9]{1,10})-([0-9]{1,20})")
 _LOGIN_ERROR: Final = re.compile(r"\bERROR (?:1045|1698|2026|2059|3159)\b")
 """Access is denied (twice), TLS has failed, a plugin cannot be loaded, or the transport is insecure."""
+_FULL: Final = re.compile(r"\bERROR 1040\b|Too many connections")
 _QUOTED_DATA: Final = re.compile(r"\.? (?:Default database|Query): .*|(?<=Duplicate entry) '.*?'(?= for key)")
 """The parts of an error that quote a statement or a row, and so may have a password."""
 
@@ -212,7 +230,7 @@ def _text(gtids: Iterable[_Gtid]) -> str:
     return ",".join("-".join(map(str, gtid)) for gtid in gtids)
 
 
-def command(variables: Mapping[str, str]) -> Command:
+def command(variables: Mapping[str, str], query: str = QUERY, no_tls: str = "--skip-ssl") -> Command:
     """Return the query, with the client, socket and account that the agent uses for replication."""
     client, *options = _client(variables)
     argv = (
@@ -220,12 +238,12 @@ def command(variables: Mapping[str, str]) -> Command:
         client,
         "--no-defaults",  # an option file could replace the password, or change the output
         *(word for word in options if "defaults" not in word.partition("=")[0]),
-        "--skip-ssl",  # MariaDB 11 would use TLS on the Unix socket, which costs more than the query
+        no_tls,  # MariaDB 11 would use TLS on the Unix socket, which costs more than the query
         *_arguments(variables),
         "--unbuffered",
     )
     env = {"MYSQL_PWD": variables.get("OCF_RESKEY_replication_passwd", "")}
-    return Command(argv, env, keeps=False, input=QUERY, last_line=END)
+    return Command(argv, env, keeps=False, input=query, last_line=END)
 
 
 def agents_command(variables: Mapping[str, str], query: str = QUERY) -> Command:
@@ -233,9 +251,19 @@ def agents_command(variables: Mapping[str, str], query: str = QUERY) -> Command:
 
     The client prompts for the password, because an option file outranks the environment. So it answers once.
     """
-    options = "--password", *_arguments(variables), "--execute=" + query
+    options = "--password", *_arguments(variables), *_tls_options(variables), "--execute=" + query
     argv = *_socket_prefix(variables), *_client(variables), *options
     return Command(argv, {}, keeps=False, input=variables.get("OCF_RESKEY_replication_passwd", "") + "\n")
+
+
+def _tls_options(variables: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the agent's options for TLS, which a client before MariaDB 10.10 does not use unasked."""
+    requires_tls = variables.get("OCF_RESKEY_replication_require_ssl", "")
+    if requires_tls.lower() not in ("yes", "true", "1", "ja", "on"):
+        return ()
+    either = "--loose-ssl", "--loose-ssl-mode=REQUIRED"  # MariaDB's client knows one, and MySQL's the other
+    authority = variables.get("OCF_RESKEY_replication_master_ssl_ca")
+    return (*either, f"--ssl-ca={authority}") if authority else either
 
 
 def _client(variables: Mapping[str, str]) -> list[str]:
@@ -262,6 +290,11 @@ def _arguments(variables: Mapping[str, str]) -> tuple[str, ...]:
 def is_login_refused(output: str) -> bool:
     """Return True if the client has failed at the authentication or at TLS."""
     return _LOGIN_ERROR.search(output) is not None
+
+
+def is_busy(output: str) -> bool:
+    """Return True if the output of a client or of the agent shows that all connections are in use."""
+    return _FULL.search(output) is not None
 
 
 def end_of_relay_log(output: str) -> list[str]:
@@ -309,20 +342,26 @@ def parse(output: str) -> ServerState:
     received = _text(applied) + (f"+{_text(unapplied)}" if unapplied else "")
     if len(received) > POSITION_MAX:
         raise ValueError(f"the server's list of GTIDs has more than {POSITION_MAX} characters")
-    return ServerState(
+    return link_of(status)._replace(
         received=received,
         applied=_text(applied),
         run=detail(started),
         is_writable=is_writable,
-        source=detail(status[MASTER_HOST]),
-        is_following=status[SLAVE_IO_RUNNING] == "Yes",
-        link_error=_error(status, LAST_IO_ERRNO),
-        is_applying=is_applying,
-        error=_error(status, LAST_SQL_ERRNO),
         is_semi_sync=semi_sync in ("1", "ON"),
         is_waiting=waits == "ON",
         unwaited=count,
         is_durable=flush == DURABLE_FLUSH,
+    )
+
+
+def link_of(status: list[str]) -> ServerState:
+    """Return what the row of `show slave status` says about the replication's two threads."""
+    return ServerState(
+        source=detail(status[MASTER_HOST]),
+        is_following=status[SLAVE_IO_RUNNING] == "Yes",
+        link_error=_error(status, LAST_IO_ERRNO),
+        is_applying=status[SLAVE_SQL_RUNNING] == "Yes",
+        error=_error(status, LAST_SQL_ERRNO),
     )
 
 
@@ -332,5 +371,5 @@ def _error(status: list[str], column: int) -> str:
 
 
 DATABASE: Final = Database(
-    "mariadb", compare, distance, "transactions", command, parse, agents_command, is_login_refused
+    "mariadb", compare, distance, "transactions", command, parse, agents_command, is_login_refused, is_busy
 )

@@ -1,4 +1,4 @@
-"""Redis's positions, and the query for them.
+"""The positions of Redis and Valkey, and the query for them.
 
 A position is the id of a history and an offset in it, as in `8f3a:1400`. A promotion begins a new history,
 and the position then also has the point at which it left the previous one: `c07e:1500,8f3a:1400`. A restart
@@ -9,24 +9,30 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
+from aisexec.config.types.cluster import OCF_ROOT
 from aisexec.services.base.programs import Command
-from aisexec.services.failover.amf.positions.types import END, Database, Order, ServerState, detail, order_of
+from aisexec.services.failover.amf.positions.types import END, Database, ServerState, by_distance, detail
 
 QUERY: Final = f"info server\ninfo replication\necho {END}\n"
 """The client's input. Only Redis 7 and later take both sections in one command."""
 
 SCRIPT: Final = r"""
-config=$1
-[ -n "$config" ] || { config=/etc/redis.conf; [ -f $config ] || config=/etc/redis/redis.conf; }
+name=${1##*/} config=$2
+if grep -qs '^OCF_RESKEY_rundir_default="/var/run/redis"' "$1"; then name=redis; fi
+[ -n "$config" ] || { config=/etc/$name.conf; [ -f $config ] || config=/etc/$name/$name.conf; }
 found=$(sed -n 's/^\s*requirepass\s*//p' "$config" 2>/dev/null)
 password=${found##*
 }
 [ -z "$password" ] || export REDISCLI_AUTH="$password"
-exec "$2" -s "$3"
+exec "${3:-/usr/bin/$name-cli}" -s "${4:-/var/run/$name}/${5:-$name.sock}"
 """
-"""Runs the client with the password that the agent uses, which is the last one in the server's file."""
+"""Runs the client with the password that the agent uses, which is the last one in the server's file.
+
+The agent's default paths follow its file name, except in a renamed copy of an older agent.
+"""
 
 NO_PRIMARY: Final = "no-such-master"
 """The host from which the agent has a server replicate while there is no primary."""
@@ -34,14 +40,6 @@ NO_PRIMARY: Final = "no-such-master"
 _POINT: Final = r"(\w{1,40}):([0-9]{1,20})"
 _POSITION: Final = re.compile(f"{_POINT}(?:,{_POINT})?", re.ASCII)
 _REFUSAL: Final = re.compile(r"^(?:AUTH failed|NOAUTH|NOPERM|ERR|BUSY|Could not connect)\b.*", re.MULTILINE)
-
-
-def compare(position: str, other: str) -> Order:
-    """Return how a position relates to another."""
-    lacks, other_lacks = distance(position, other), distance(other, position)
-    if lacks is None or other_lacks is None:
-        return Order.INCOMPARABLE
-    return order_of(has_all=not lacks, other_has_all=not other_lacks)
 
 
 def distance(position: str, goal: str) -> int | None:
@@ -61,11 +59,11 @@ def _offsets(position: str) -> dict[str, int]:
 
 def command(variables: Mapping[str, str]) -> Command:
     """Return the query, with the client, socket and password that the agent uses."""
-    config = variables.get("OCF_RESKEY_config", "")
-    client = variables.get("OCF_RESKEY_client_bin", "/usr/bin/redis-cli")
-    directory = variables.get("OCF_RESKEY_rundir", "/var/run/redis")
-    socket = variables.get("OCF_RESKEY_socket_name", "redis.sock")
-    argv = "/bin/sh", "-c", SCRIPT, "redis-position", config, client, f"{directory}/{socket}"
+    provider = variables.get("OCF_RESOURCE_PROVIDER", "heartbeat")
+    agent = f"{OCF_ROOT}/resource.d/{provider}/{variables.get('OCF_RESOURCE_TYPE', 'redis')}"
+    names = "config", "client_bin", "rundir", "socket_name"
+    paths = (variables.get(f"OCF_RESKEY_{name}", "") for name in names)
+    argv = "/bin/sh", "-c", SCRIPT, "redis-position", agent, *paths
     return Command(argv, {}, keeps=False, input=QUERY, last_line=END)
 
 
@@ -96,4 +94,4 @@ def parse(output: str) -> ServerState:
     )
 
 
-DATABASE: Final = Database("redis", compare, distance, "bytes", command, parse)
+DATABASE: Final = Database("redis", partial(by_distance, distance), distance, "bytes", command, parse)

@@ -75,6 +75,7 @@ class Database(NamedTuple):
     distance: Callable[[str, str], int | None]
     """Returns how much the first position lacks of the second, or None if the positions do not show it."""
     distance_unit: str
+    """It is empty if the distance is only an estimate."""
     command: Callable[[Mapping[str, str]], Command]
     """Returns the query for an agent with these variables."""
     parse: Callable[[str], ServerState]
@@ -83,6 +84,8 @@ class Database(NamedTuple):
     """Returns a costlier form of the query, for an account that the first form cannot use."""
     is_login_refused: Callable[[str], bool] = lambda output: False
     """Returns True if the output of a failed query calls for the other form."""
+    is_full: Callable[[str], bool] = lambda output: False
+    """Returns True if the output of a query or of a check shows that the server has no free connection."""
 
 
 def order_of(*, has_all: bool | None, other_has_all: bool | None) -> Order:
@@ -92,6 +95,14 @@ def order_of(*, has_all: bool | None, other_has_all: bool | None) -> Order:
     if has_all:
         return Order.EQUAL if other_has_all else Order.AHEAD
     return Order.BEHIND if other_has_all else Order.DIVERGED
+
+
+def by_distance(distance: Callable[[str, str], int | None], position: str, other: str) -> Order:
+    """Return the order of two positions from how much each lacks of the other."""
+    lacks, other_lacks = distance(position, other), distance(other, position)
+    if lacks is None or other_lacks is None:
+        return Order.INCOMPARABLE
+    return order_of(has_all=not lacks, other_has_all=not other_lacks)
 
 
 def detail(text: str) -> str:

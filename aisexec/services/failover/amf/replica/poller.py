@@ -5,6 +5,8 @@ for an agent's action nor delays one. Its failure only makes the position unknow
 
 A query uses the agent's client, socket and password, which it passes in the environment. On a real node, the
 guard keeps one client running for all queries (aisexec/host/kept_clients.py).
+
+The answers also tell a server that is merely full from one that has failed, which its agent cannot.
 """
 
 from __future__ import annotations
@@ -16,10 +18,13 @@ from typing import Final
 from aisexec.config.types.cluster import Component
 from aisexec.services.base.deadlines import Deadlines
 from aisexec.services.base.programs import NODE_CHECK_PREFIX, Ran, describe_failure
+from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.drivers.secrets import secrets_of
-from aisexec.services.failover.amf.positions import Database, ServerState, database_of
+from aisexec.services.failover.amf.names import short_name
+from aisexec.services.failover.amf.positions import Database, ServerState, database_of, queried_database
 from aisexec.services.failover.amf.positions.types import detail
+from aisexec.totem.types import LOG_WARNING
 from aisexec_guard.protocol import NOT_SHOWN
 from aisexec_ipc.structure import NamedTuple
 
@@ -32,6 +37,9 @@ FIRST_INTERVAL: Final = 0.25
 
 ANSWER_TIME: Final = 10.0
 """The seconds after which a query counts as hung. Redis's agent pauses all clients for 2 s at a time."""
+
+SILENCE_MAX: Final = QUERY_INTERVAL + ANSWER_TIME + 1.0
+"""The seconds within which a member reports that its server no longer answers. An idle one sends nothing."""
 
 HUNG_REPLY_DELAY: Final = 1.0
 """The seconds after which a request for a new query fails, while the previous query hangs."""
@@ -87,12 +95,23 @@ class Poller:
         self._is_wanted_again = False
         self._interval = FIRST_INTERVAL
         self._kill_time = ANSWER_TIME
+        self.served_at = -inf
+        """When the server last answered a query, or as a primary was seen to send a replica new writes."""
+        self._is_full = False
+        """True if the latest query has found all connections in use."""
+        self._has_logged_excuse = False
 
     @property
     def database(self) -> Database | None:
-        """The replica's database, or None if the unit has no replica with positions."""
+        """The replica's database, or None unless its positions can decide a failover."""
         replica = self._replica()
         return None if replica is None else database_of(replica)
+
+    @property
+    def queried(self) -> Database | None:
+        """The replica's database, or None if the unit has no replica with positions."""
+        replica = self._replica()
+        return None if replica is None else queried_database(replica)
 
     @property
     def state(self) -> ServerState | None:
@@ -104,7 +123,7 @@ class Poller:
         replica = self._replica()
         if replica is None or not self._has_started(replica):
             self.reset()
-        elif database_of(replica) is not None:
+        elif queried_database(replica) is not None:
             was_polling, self._polled = self._polled is not None, replica
             if not was_polling:
                 self._interval, self._kill_time = FIRST_INTERVAL, ANSWER_TIME
@@ -135,11 +154,30 @@ class Poller:
             self._interval = FIRST_INTERVAL
             self.refresh()
 
+    def excuses(self, component: Component, check: Ran) -> bool:
+        """Return True if a check may have failed for lack of a connection, while the server still works."""
+        database = self.queried
+        if self._polled is None or component.name != self._polled.name or database is None:
+            return False
+        # An agent that cannot read `read_only` takes its server for a primary.
+        is_misread = check.status in ocf.PROMOTED and self.state is not None and not self.state.is_writable
+        if check.timed_out or not (check.status == ocf.GENERIC_ERROR or is_misread):
+            return False
+        # The agent sends some of its client's errors only to the system's log.
+        is_full = self._is_full or database.is_full(check.output)
+        if not is_full or self._context.now > self.served_at + SILENCE_MAX:
+            return False
+        if not self._has_logged_excuse:
+            self._has_logged_excuse = True
+            text = f"{short_name(component.name)}: ignoring failed checks, because the server works"
+            self._context.log(LOG_WARNING, f"{text}, but has no free connection; raise max_connections")
+        return True
+
     def _begin(self, *, is_repetition: bool = False) -> None:
         replica = self._polled
         assert replica is not None
         assert not self._request, "one query runs at a time"
-        database = database_of(replica)
+        database = queried_database(replica)
         assert database is not None
         self._next_query.cancel(None)
         self._began_at = self._context.now
@@ -148,7 +186,7 @@ class Poller:
         self._request = self._dispatcher.register(self._on_result)
         self._hang_timer = self._dispatcher.call_later(self._on_hung, ANSWER_TIME)
         build = database.other_login if self._uses_other_login and database.other_login else database.command
-        command = build(dict(replica.env))._replace(leased=False)
+        command = build(ocf.base_variables(replica, "") | dict(replica.env))._replace(leased=False)
         self._programs.run(self._request, QUERY_PREFIX + replica.name, command, self._kill_time)
 
     def _end_request(self) -> None:
@@ -189,8 +227,10 @@ class Poller:
     def _read(self, result: Ran) -> Answer:
         replica = self._polled
         assert replica is not None
-        database = database_of(replica)
+        database = queried_database(replica)
         assert database is not None
+        self._is_full = database.is_full(result.output)
+        self._has_logged_excuse &= self._is_full
         if result.status:
             self._uses_other_login ^= database.is_login_refused(result.output)
             problem = f"the query {describe_failure(result)}"
@@ -205,4 +245,6 @@ class Poller:
 
     def _publish(self, answer: Answer) -> None:
         self.answer = answer
+        if answer.state is not None:
+            self.served_at = self._context.now
         self._on_answer()

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from aisexec.config.types.cluster import Check, Component, Kind
-from aisexec.services.base.programs import Watched
+from aisexec.services.base.programs import Ran, Watched
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
 from aisexec.services.failover.amf.drivers.environment import Fault, UnitEnvironment
@@ -38,7 +38,9 @@ class Checks:
         drivers: Mapping[Kind, ProcessDriver],
         is_suspended: Callable[[], bool],
         role: ReplicaRole,
+        is_excused: Callable[[Component, Ran], bool],
     ) -> None:
+        self._is_excused = is_excused
         self._role = role
         self.is_promoted_by_hand = False
         """True if checks are suspended, and the agent has last reported the standby replica as promoted."""
@@ -217,7 +219,7 @@ class Checks:
         if not problem:
             self.passed_at[component.name] = self._began_at[component.name]
             self._failing_since.pop(component.name, None)
-        elif component.aware and self._may_have_waited_for_ring(component):
+        elif self._is_excused(component, event) or self._may_have_waited_for_ring(component):
             self.schedule(component)
             return None
         if self.count(component, problem):
@@ -230,6 +232,8 @@ class Checks:
 
     def _may_have_waited_for_ring(self, component: Component) -> bool:
         """Return True if the ring stood still during a failed check, so that the program's calls blocked."""
+        if not component.aware:
+            return False
         context = self._env.host.context
         began_at = self._began_at[component.name]
         failing_since = self._failing_since.setdefault(component.name, began_at)

@@ -9,21 +9,16 @@ agents restart at once, because a synchronous primary may be waiting for them.
 
 from __future__ import annotations
 
-from typing import Final
-
 from aisexec.config.types.cluster import Component
 from aisexec.services.base.lease import token_timeout
 from aisexec.services.base.programs import Ran
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.names import short_name
-from aisexec.services.failover.amf.replica.poller import ANSWER_TIME, QUERY_INTERVAL
+from aisexec.services.failover.amf.replica.poller import SILENCE_MAX
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.positions import primary_of, reported
 from aisexec.totem.types import LOG_NOTICE
-
-SILENCE_MAX: Final = QUERY_INTERVAL + ANSWER_TIME + 1.0
-"""The seconds within which a member reports that its server no longer answers. An idle one sends nothing."""
 
 
 class FailedChecks:

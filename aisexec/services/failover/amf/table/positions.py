@@ -7,16 +7,25 @@ rounds, and each report names the round in which its query began.
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.failover.amf.messages import PositionReport
-from aisexec.services.failover.amf.positions import REDIS, ServerState, database_of
+from aisexec.services.failover.amf.positions import REDIS, ServerState, database_of, queried_database
 from aisexec.services.failover.amf.table.promotions import possible_primaries, promotions
 from aisexec.services.failover.amf.table.state import Table
 
 
-def uses_positions(table: Table, group: Group) -> bool:
-    """Return True if the replicas of a group report their positions, and the decisions depend on them."""
+def reports_positions(table: Table, group: Group) -> bool:
+    """Return True if a group's replicas report their positions, for its health and an operator's moves."""
     replica = table.cluster.units[group.units[0]].replica if group.units else None
-    return replica is not None and database_of(replica) is not None and table.guards_replicas(group)
+    if replica is None or queried_database(replica) is None or not table.guards_replicas(group):
+        return False
+    return table.protocol_level >= LEVEL_2_1_0 or replica.instantiate[0].endswith(("/mariadb", "/redis"))
+
+
+def uses_positions(table: Table, group: Group) -> bool:
+    """Return True if the reported positions also decide which replicas are stale, and which is promoted."""
+    replica = table.cluster.units[group.units[0]].replica if group.units else None
+    return replica is not None and database_of(replica) is not None and reports_positions(table, group)
 
 
 def is_redis(unit: Unit) -> bool:
@@ -69,7 +78,7 @@ def on_report(table: Table, report: PositionReport, sender: int) -> None:
     """Store a report. Raise LookupError if its unit does not exist."""
     unit = table.cluster.units[report.unit]
     group = table.cluster.groups[unit.group]
-    if unit.nodeid != sender or not uses_positions(table, group):
+    if unit.nodeid != sender or not reports_positions(table, group):
         return
     before = table.positions.get(unit.number)
     table.positions[unit.number] = report

@@ -1,0 +1,60 @@
+"""Error 1040 excuses a failed check, but only while the server is seen to work."""
+
+from math import inf
+
+import pytest
+
+from aisexec.services.failover.amf.drivers import ocf
+from aisexec.services.failover.amf.replica.poller import SILENCE_MAX
+from tests.harness.shared.sim.databases import databases
+
+pytestmark = pytest.mark.tier("ci")
+
+FULL = "ERROR 1040 (08004): Too many connections"
+RUNNING_PROMOTED = 8
+
+
+def fail_checks(cluster, name, status=ocf.GENERIC_ERROR, output=FULL):
+    """Let the monitors of a node fail until its server restarts."""
+    agents, server = cluster.world.node(name).guard.software.agents, cluster[name]
+    usual, starts = agents.act, server.starts
+
+    def act(component, action, env):
+        fails = action == "monitor" and server.runs and server.starts == starts
+        return (status, output) if fails else usual(component, action, env)
+
+    agents.act = act
+
+
+def is_stopped_within(cluster, name, seconds):
+    server = cluster[name]
+    starts = server.starts
+    return cluster.wait(lambda: not server.runs or server.starts != starts, seconds)
+
+
+@pytest.mark.parametrize(("name", "status"), [("node1", ocf.GENERIC_ERROR), ("node2", RUNNING_PROMOTED)])
+def test_full_server_keeps_running_while_the_query_answers(name, status):
+    with databases() as cluster:
+        fail_checks(cluster, name, status)
+        assert not is_stopped_within(cluster, name, 2 * SILENCE_MAX)
+        cluster[name].query_time = inf
+        assert is_stopped_within(cluster, name, SILENCE_MAX + 20)
+
+
+def test_full_primary_keeps_running_while_its_replica_receives_new_writes():
+    with databases() as cluster:
+        cluster.start_writer()
+        cluster["node1"].query_error = "Too many connections"
+        fail_checks(cluster, "node1", output="ocf-exit-reason:Failed to select from mysql.user")
+        assert not is_stopped_within(cluster, "node1", 2 * SILENCE_MAX)
+        cluster.stop_writer()
+        assert is_stopped_within(cluster, "node1", SILENCE_MAX + 20)
+
+
+@pytest.mark.parametrize(
+    ("status", "output"), [(ocf.GENERIC_ERROR, "ERROR 1146: no such table"), (ocf.NOT_RUNNING, FULL)]
+)
+def test_other_failure_is_not_excused(status, output):
+    with databases() as cluster:
+        fail_checks(cluster, "node1", status, output)
+        assert is_stopped_within(cluster, "node1", 10)

@@ -1,0 +1,137 @@
+"""The agent valkey is treated as redis. The positions of mysql only degrade a service and refuse a move."""
+
+from contextlib import contextmanager
+
+import pytest
+
+from aisexec.services.failover.amf.positions import mariadb, mysql
+from aisexec.services.failover.amf.table.positions import reports_positions
+from aisexec_ipc.status.health import Health
+from aisexec_tools.sim.cluster import redis_agent
+from aisexec_tools.sim.cluster.database import Link
+from aisexec_tools.sim.cluster.redis_server import Redis
+from tests.harness.shared.sim.databases import databases
+
+pytestmark = pytest.mark.tier("ci")
+
+
+@pytest.fixture(autouse=True)
+def simulate_valkey(monkeypatch):
+    monkeypatch.setattr(redis_agent, "AGENT_NAME", "valkey")
+    monkeypatch.setattr(Redis, "agent", "valkey")
+
+
+def active(cluster):
+    if not any(node.serving for node in cluster.world.agents):
+        return []
+    table = cluster.table()
+    return [table.cluster.units[number].label for number in table.actives(0)]
+
+
+class BinaryLog:
+    """Answers the queries of the agent mysql, whose primary writes all the time."""
+
+    def __init__(self, cluster):
+        self._cluster = cluster
+        self.blocked_at = None
+        """Since when the replicas receive nothing."""
+        self.error = ""
+        for node in cluster.world.agents:
+            self._attach(node)
+
+    def _attach(self, node):
+        kernel = node.guard.kernel
+        usual = kernel.find_program
+
+        def answer(process):
+            process.exit(bool(self.error), self.error or self._output(f"node{node.nodeid}"))
+
+        kernel.find_program = lambda process: answer if process.input == mysql.QUERY else usual(process)
+
+    def _output(self, name):
+        primary = next(iter(active(self._cluster)), "node1")
+        if name == primary:
+            return f"settings\t0\t{name[-1]}\nlog.000001\t{int(1000 * self._cluster.now)}\t\t\n"
+        offset = int(1000 * (self.blocked_at or self._cluster.now))
+        columns = {
+            mariadb.MASTER_HOST: primary,
+            mysql.MASTER_SERVER_ID: primary[-1],
+            **dict.fromkeys((mariadb.MASTER_LOG_FILE, mariadb.RELAY_MASTER_LOG_FILE), "log.000001"),
+            **dict.fromkeys((mariadb.READ_MASTER_LOG_POS, mariadb.EXEC_MASTER_LOG_POS), str(offset)),
+            **dict.fromkeys((mariadb.SLAVE_IO_RUNNING, mariadb.SLAVE_SQL_RUNNING), "Yes"),
+        }
+        return f"settings\t1\t{name[-1]}\n" + "\t".join(columns.get(place, "") for place in range(53))
+
+
+@contextmanager
+def with_mysql():
+    with databases(agent="mysql") as cluster:
+        log = BinaryLog(cluster)
+        cluster.run(5)
+        assert active(cluster) == ["node1"]
+        assert cluster.health().state is Health.HEALTHY
+        yield cluster, log
+
+
+def test_valkey_replica_that_receives_nothing_gets_no_move():
+    with databases(agent="valkey") as cluster:
+        cluster.start_writer()
+        cluster["node2"].link = Link.SILENT
+        cluster.run(40)
+        assert cluster.health().state is Health.DEGRADED
+        assert cluster.aisctl("service move db node2").status == 1
+        assert cluster.current() == ["node1"]
+        assert not cluster.lost_rows()
+
+
+@pytest.mark.parametrize("agent", ["valkey", "mysql"])
+def test_positions_are_ignored_beside_the_previous_release(agent):
+    with databases(agent=agent) as cluster:
+
+        def restart(*, is_previous):
+            cluster.world.node("node2").is_previous_release = is_previous
+            cluster.play("restart-daemon node2", "settle")
+            table = cluster.table()
+            assert reports_positions(table, table.cluster.groups[0]) != is_previous
+            assert bool(table.positions) != is_previous
+            assert cluster.current() == ["node1", "node2"]
+
+        restart(is_previous=True)
+        assert cluster.aisctl("service move db node2").status == 0
+        restart(is_previous=False)
+        assert active(cluster) == ["node2"]
+        cluster.play("power-off node2")
+        assert cluster.wait(lambda: active(cluster) == ["node1"])
+
+
+def test_mysql_moves_to_a_level_replica():
+    with with_mysql() as (cluster, _):
+        assert cluster.aisctl("service move db node2").status == 0
+        cluster.run(3)
+        assert cluster.health().state is Health.HEALTHY
+
+
+def test_mysql_replica_that_receives_nothing_gets_no_move_but_a_failover():
+    with with_mysql() as (cluster, log):
+        log.blocked_at = cluster.now
+        cluster.run(1)
+        assert cluster.aisctl("service move db node2").status == 1
+        cluster.run(40)
+        assert cluster.health().state is Health.DEGRADED
+        assert "lacks writes" in cluster.health().reason
+        assert "no failover target" not in cluster.health().reason
+        assert cluster.aisctl("node standby node1").status == 1
+        assert (active(cluster), cluster.current()) == (["node1"], ["node1", "node2"])
+        cluster.play("power-off node1")
+        assert cluster.wait(lambda: active(cluster) == ["node2"], 15)
+
+
+def test_unknown_mysql_position_only_warns():
+    with with_mysql() as (cluster, log):
+        log.error = "ERROR 1227 (42000): Access denied"
+        cluster.run(5)
+        assert cluster.health().state is Health.HEALTHY
+        assert "lag is unknown for db" in cluster.text("status")
+        move = cluster.aisctl("service move db node2")
+        assert move.status == 0
+        assert "lag is unknown for db" in move.errors
