@@ -1,4 +1,4 @@
-"""What `aisctl` learns about moves: the answers to PLAN for its rolling commands, and two texts."""
+"""What `aisctl` learns about moves: the answers to PLAN for its rolling commands, and some texts."""
 
 from __future__ import annotations
 
@@ -8,6 +8,9 @@ from typing import Any, Final, Self
 
 CATCHING_UP: Final = "Waiting to move "
 """The beginning of the lines of WHY that give the progress of a command which waits for a replica."""
+
+LAG_UNKNOWN: Final = "The replicas' lag is unknown for "
+"""The beginning of the status's warning that a move is not checked. The service and a colon follow."""
 
 MOVE_ABANDONED: Final = "move abandoned: "
 """The beginning of the history's note that a service goes back to its demoted primary."""

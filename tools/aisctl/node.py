@@ -80,8 +80,9 @@ def standby(node: str, rolling: bool, drain: bool, terminate: bool, no_wait: boo
     """Move all services off a node, and keep them off until `aisctl node unstandby`.
 
     The node keeps its vote. A service that no other node can run stops, and the command warns of that.
-    The command refuses to leave a service to a node on which its takeover_check fails. For MariaDB and
-    Redis it first waits until a replica is nearly level, and is refused if none follows and gains.
+    The command refuses to leave a service to a node on which its takeover_check fails. With the agents
+    mariadb, mysql, redis and valkey, it first waits until a replica is nearly level, and is refused if none
+    follows and gains.
 
     With --rolling, services that `with` or `after` connect move together, and --timeout applies to each
     batch. Services with failback, apart or prefer_apart, and those that cannot be moved, leave last and all

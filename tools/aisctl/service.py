@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import click
 
+from aisexec_ipc.status.rolling import LAG_UNKNOWN
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.entities import (
     NO_FAILURE,
@@ -342,13 +343,18 @@ def move(service: str, node: str | None, no_wait: bool, timeout: float) -> int:
 
     This leaves no constraint behind: if that node fails, the service fails over as usual. Until then the move
     overrules failback and prefer_apart. It is refused if a service that must run with this one cannot follow.
-    For MariaDB and Redis it first waits until the replica is nearly level, and is refused unless that gains.
+
+    With the agents mariadb, mysql, redis and valkey, it first waits until the replica is nearly level, and is
+    refused unless that gains. The cluster does not measure the lag of other agents, so check it yourself.
 
     Once the move has begun, Ctrl-C ends only the wait: the cluster continues with the move.
     """
     with connect() as amf, naming_unmounts(amf, no_wait), naming_kills(amf, no_wait):
         rows = amf.entities()
         instance = _one_instance(rows, service)
+        for warning in amf.health(services=False).warnings:
+            if warning.startswith(f"{LAG_UNKNOWN}{instance.label}:"):
+                output.warn(warning)
         request = Request(amf, service, no_wait, timeout)
         request.send(Operation.SI_SWAP, instance.name, "" if node is None else find_host(rows, node).name)
         return _finish_running(amf, request, [instance])
@@ -382,10 +388,10 @@ def promote(service: str, node: str, accept_data_loss: bool, no_wait: bool, time
 
     Use it only if the node with the newest data will not return, or if the agent scores no current replica.
     It is refused while the service may be active on another node. Afterwards, start the former primary only
-    while the new one runs. For a planned switchover, use `aisctl service move`, which loses nothing.
+    while the new one runs. For a planned switchover, use `aisctl service move`.
     """
     if not accept_data_loss:
-        text = "This can lose data, so it needs --accept-data-loss. `aisctl service move` loses none."
+        text = "This can lose data, so it needs --accept-data-loss. `aisctl service move` is a switchover."
         raise click.UsageError(text, click.get_current_context())
     with connect() as amf:
         rows = amf.entities()
