@@ -1,4 +1,4 @@
-"""Reports the positions of this node's replicas, and follows the reports of the other members."""
+"""Reports the positions of this node's replicas, and their lag behind the primary's reports."""
 
 from __future__ import annotations
 
@@ -9,11 +9,10 @@ from typing import Final
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.keeping_up import KeepingUp
-from aisexec.services.failover.amf.cluster.lag_meter import Lag, LagMeter
 from aisexec.services.failover.amf.cluster.silent_primary import SilentPrimary
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.messages import PositionReport
-from aisexec.services.failover.amf.positions import MARIADB, ServerState
+from aisexec.services.failover.amf.positions import MARIADB, Database, ServerState
 from aisexec.services.failover.amf.replica.poller import QUERY_INTERVAL, Answer
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
@@ -27,6 +26,7 @@ from aisexec.services.failover.amf.table.positions import (
 )
 from aisexec.services.failover.amf.table.promotions import is_told, possible_primaries, promotions
 from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.structure import NamedTuple
 
 RECEIVE_TIME_MAX: Final = 5.0
 """The seconds within which a replica has to receive what the primary has reported, or it is stale."""
@@ -39,6 +39,54 @@ JOIN_TIME: Final = 3.0
 
 RECENT_REPORTS_MAX: Final = 64
 """The reports that are kept of each replica. They have to reach back to the start of a slow query."""
+
+SAMPLES_MAX: Final = 256
+"""The most positions of the primary that are kept. Beyond that, every second one is dropped."""
+
+
+class Lag(NamedTuple):
+    """The age in seconds of the primary's oldest report that a replica has not received, or not applied."""
+
+    received: float = 0.0
+    applied: float = 0.0
+
+
+class LagMeter:
+    """Keeps the positions of one primary that the local replica has yet to apply.
+
+    Both times of a lag come from this node's clock: the delivery of the primary's report, and the start of
+    the local query. A slow query therefore adds nothing to the lag.
+    """
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+        self._samples: list[tuple[float, str]] = []
+        """Each position with the time at which it was first reported, the oldest first."""
+
+    def on_primary(self, now: float, position: str) -> None:
+        """Note a position that the primary has reported."""
+        if self._samples and self._samples[-1][1] == position:
+            return
+        if len(self._samples) == SAMPLES_MAX:
+            del self._samples[1::2]
+        self._samples.append((now, position))
+
+    def measure(self, state: ServerState, began: float) -> Lag:
+        """Return the lag by the answer of a query that has begun at this time."""
+        unapplied = self._lacking(state.applied)
+        lag = Lag(self._age(self._lacking(state.received), began), self._age(unapplied, began))
+        del self._samples[: min(unapplied, len(self._samples) - 1)]  # the server may lose the latest again
+        return lag
+
+    def _lacking(self, own: str) -> int:
+        """Return the index that follows the newest sample which a position includes."""
+        for index in reversed(range(len(self._samples))):
+            if self._database.compare(own, self._samples[index][1]).has_all:
+                return index + 1
+        return 0
+
+    def _age(self, index: int, began: float) -> float:
+        return max(0.0, began - self._samples[index][0]) if index < len(self._samples) else 0.0
 
 
 class _Replica:

@@ -41,6 +41,8 @@ ANSWER_TIME: Final = 10.0
 SILENCE_MAX: Final = QUERY_INTERVAL + ANSWER_TIME + 1.0
 """The seconds within which a member reports that its server no longer answers. An idle one sends nothing."""
 
+EXCUSE_LOG_INTERVAL: Final = 600.0
+
 HUNG_REPLY_DELAY: Final = 1.0
 """The seconds after which a request for a new query fails, while the previous query hangs."""
 
@@ -99,7 +101,7 @@ class Poller:
         """When the server last answered a query, or as a primary was seen to send a replica new writes."""
         self._is_full = False
         """True if the latest query has found all connections in use."""
-        self._has_logged_excuse = False
+        self._excuse_logged_at = -inf
 
     @property
     def database(self) -> Database | None:
@@ -167,8 +169,8 @@ class Poller:
         is_full = self._is_full or database.is_full(check.output)
         if not is_full or self._context.now > self.served_at + SILENCE_MAX:
             return False
-        if not self._has_logged_excuse:
-            self._has_logged_excuse = True
+        if self._context.now >= self._excuse_logged_at + EXCUSE_LOG_INTERVAL:
+            self._excuse_logged_at = self._context.now
             text = f"{short_name(component.name)}: ignoring failed checks, because the server works"
             self._context.log(LOG_WARNING, f"{text}, but has no free connection; raise max_connections")
         return True
@@ -230,7 +232,6 @@ class Poller:
         database = queried_database(replica)
         assert database is not None
         self._is_full = database.is_full(result.output)
-        self._has_logged_excuse &= self._is_full
         if result.status:
             self._uses_other_login ^= database.is_login_refused(result.output)
             problem = f"the query {describe_failure(result)}"
