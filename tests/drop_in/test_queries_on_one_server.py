@@ -28,7 +28,7 @@ each_database = pytest.mark.parametrize("database", [MARIADB, MYSQL], ids=["mari
 class Server:
     def __init__(self, home):
         self.home = home
-        self.client = "mariadb", "--no-defaults", f"--socket={home}/socket", "--unbuffered", "-N"
+        self.client = "mariadb", "--no-defaults", f"--socket={home}/socket", "--skip-ssl", "--unbuffered", "-N"
 
     def run(self, statements, *options):
         return subprocess.run([*self.client, *options], input=statements, capture_output=True, text=True)
@@ -97,8 +97,9 @@ def server():
 
 
 @each_database
-def test_client_on_the_reserved_connection_is_not_kept(server, database):
-    query = database.command(server.variables())
+@pytest.mark.parametrize("form", ["command", "other_login"])
+def test_client_on_the_reserved_connection_is_not_kept(server, database, form):
+    query = getattr(database, form)(server.variables())
     server.await_idle()
     with ExitStack() as undo:
         server.fill(undo)
