@@ -1,4 +1,4 @@
-"""An application that uses all of MariaDB's connections stops no server, and root can still log in."""
+"""An application that uses all connections or runs a long script gets no server stopped."""
 
 import time
 
@@ -6,6 +6,7 @@ import pytest
 
 from aisexec.services.failover.amf.replica.poller import SILENCE_MAX
 from tests.drop_in.mariadb import Database
+from tests.drop_in.test_redis_positions import CLIENT, Redis
 from tests.drop_in.writer import USER
 from tests.drop_in.year.servers import PAIR
 
@@ -20,8 +21,10 @@ done
 """
 ADMINISTRATOR = "sh -c 'until mariadb -e \"do sleep(999)\"; do :; done'"
 
+SCRIPT = "local start = redis.call('time')[1] while redis.call('time')[1] - start < 16 do end"
 
-def test_primary_keeps_running_with_a_full_pool(tmp_path):
+
+def test_mariadb_keeps_running_with_a_full_pool_and_admits_root(tmp_path):
     with Database.running_on(tmp_path, PAIR) as database:
         name = database.primary()
         primary = database.servers[name]
@@ -56,3 +59,27 @@ def test_primary_keeps_running_with_a_full_pool(tmp_path):
         primary.run("systemctl stop pool.slice")
         database.settle()
         assert primary.run(f"cat {database.pid_file}") == pid
+
+
+def test_redis_keeps_running_with_a_long_script_and_with_a_full_pool(tmp_path):
+    with Redis.running_on(tmp_path, PAIR) as database:
+        name = database.primary()
+        primary = database.servers[name]
+        pid = primary.run(f"cat {database.pid_file}")
+        primary.run(f'{CLIENT} eval "{SCRIPT}" 0', 60)
+        assert "runs a long script" in primary.run("journalctl --no-pager -t aisexec")
+        database.settle()
+
+        primary.run(f"{CLIENT} config set maxclients {CONNECTIONS}")
+        client = f"while :; do {CLIENT} blpop none 0; sleep 0.3; done"
+        start = f"systemd-run --collect --slice pool sh -c '{client}'"
+        primary.run("\n".join([start] * CONNECTIONS))
+        database.wait(lambda: "PONG" not in primary.call(f"{CLIENT} ping")[1])
+        database.await_writes(300)
+        primary.run(f"kill -STOP {pid.strip()}; sleep 2.5; kill -CONT {pid.strip()}")
+        database.await_status("position is unknown")
+        database.await_writes(300)
+        primary.run("systemctl stop pool.slice")
+        database.settle()
+        assert (database.primary(), primary.run(f"cat {database.pid_file}")) == (name, pid)
+        assert "failed" not in database.order("service history db")

@@ -28,7 +28,7 @@ each_database = pytest.mark.parametrize("database", [MARIADB, MYSQL], ids=["mari
 class Server:
     def __init__(self, home):
         self.home = home
-        self.client = "mariadb", "--no-defaults", f"--socket={home}/socket", "--skip-ssl", "--unbuffered", "-N"
+        self.client = "mariadb", "--no-defaults", f"--socket={home}/socket", "--skip-ssl", "-nN"
 
     def run(self, statements, *options):
         return subprocess.run([*self.client, *options], input=statements, capture_output=True, text=True)
@@ -105,7 +105,7 @@ def test_client_on_the_reserved_connection_is_not_kept(server, database, form):
         server.fill(undo)
         answer = answer_of(query)
     assert answer.endswith(f"{FINAL}{END}\n")
-    assert database.is_full(answer)
+    assert database.is_busy(answer)
     assert database.parse(answer).is_writable
 
 
@@ -115,7 +115,7 @@ def test_client_on_an_ordinary_connection_stays_while_root_uses_the_reserved_one
     server.await_idle()
     with ExitStack() as undo:
         ask = undo.enter_context(server.session(query.argv, query.env))
-        assert not database.is_full(ask(query.input))
+        assert not database.is_busy(ask(query.input))
         server.fill(undo)
 
         def root_logs_in():
@@ -124,8 +124,8 @@ def test_client_on_an_ordinary_connection_stays_while_root_uses_the_reserved_one
         wait_until(root_logs_in, TIMEOUT, "root has a connection")
         answer = ask(query.input)
         assert FINAL not in answer
-        assert database.is_full(answer)
-        assert database.is_full(server.run("select 1").stderr)
+        assert database.is_busy(answer)
+        assert database.is_busy(server.run("select 1").stderr)
 
 
 @each_database

@@ -1,11 +1,12 @@
-"""Error 1040 excuses a failed check, but only while the server is seen to work."""
+"""A full or busy server excuses a failed check, but only while the server is seen to work."""
 
 from math import inf
 
 import pytest
 
 from aisexec.services.failover.amf.drivers import ocf
-from aisexec.services.failover.amf.replica.poller import SILENCE_MAX
+from aisexec.services.failover.amf.replica.poller import REDIS_BUSY_MAX, SILENCE_MAX
+from aisexec_tools.sim.cluster.database import Link
 from tests.harness.shared.sim.databases import databases
 
 pytestmark = pytest.mark.tier("ci")
@@ -58,3 +59,20 @@ def test_other_failure_is_not_excused(status, output):
     with databases() as cluster:
         fail_checks(cluster, "node1", status, output)
         assert is_stopped_within(cluster, "node1", 10)
+
+
+def test_script_may_block_redis_for_a_limited_time():
+    """The check fails before any query has met the script."""
+    with databases(agent="redis") as cluster:
+        server, agents = cluster["node1"], cluster.world.node("node1").guard.software.agents
+        fail_checks(cluster, "node1", output="")
+        cluster["node2"].link = Link.SILENT  # a script also ends the pings
+        failing = agents.act
+
+        def act(component, action, env):
+            server.query_error = "BUSY Redis is busy running a script" * (action == "monitor")
+            return failing(component, action, env)
+
+        agents.act = act
+        assert not cluster.wait(lambda: not server.is_primary, REDIS_BUSY_MAX - 5)
+        assert cluster.wait(lambda: not server.is_primary, 30)

@@ -10,14 +10,15 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from functools import partial
+from math import inf
 from typing import Final
 
 from aisexec.config.types.cluster import OCF_ROOT
 from aisexec.services.base.programs import Command
 from aisexec.services.failover.amf.positions.types import END, Database, ServerState, by_distance, detail
 
-QUERY: Final = f"info server\ninfo replication\necho {END}\n"
-"""The client's input. Only Redis 7 and later take both sections in one command."""
+QUERY: Final = f"info server\ninfo clients\ninfo replication\necho {END}\n"
+"""The client's input. Only Redis 7 and later take several sections in one command."""
 
 SCRIPT: Final = r"""
 name=${1##*/} config=$2
@@ -40,6 +41,12 @@ NO_PRIMARY: Final = "no-such-master"
 _POINT: Final = r"(\w{1,40}):([0-9]{1,20})"
 _POSITION: Final = re.compile(f"{_POINT}(?:,{_POINT})?", re.ASCII)
 _REFUSAL: Final = re.compile(r"^(?:AUTH failed|NOAUTH|NOPERM|ERR|BUSY|Could not connect)\b.*", re.MULTILINE)
+_BUSY: Final = re.compile(r"\bBUSY |max number of clients|reset by peer|closed the connection|Broken pipe")
+"""A script runs, or the server is full. The client may then notice only that its connection is closed."""
+_COUNT: Final = re.compile(r"^(connected_clients|connected_slaves|maxclients):([0-9]{1,10})\b", re.MULTILINE)
+
+FULL_SHARE: Final = 0.9
+"""The share of `maxclients` from which a server counts as full, because its clients come and go."""
 
 
 def distance(position: str, goal: str) -> int | None:
@@ -94,4 +101,13 @@ def parse(output: str) -> ServerState:
     )
 
 
-DATABASE: Final = Database("redis", partial(by_distance, distance), distance, "bytes", command, parse)
+def is_busy(output: str) -> bool:
+    """Return True if a client's output shows a long script, or that nearly all connections are in use."""
+    counts = {name: int(count) for name, count in _COUNT.findall(output)}
+    limit = counts.pop("maxclients", inf)
+    return sum(counts.values()) >= FULL_SHARE * limit or _BUSY.search(output) is not None
+
+
+DATABASE: Final = Database(
+    "redis", partial(by_distance, distance), distance, "bytes", command, parse, is_busy=is_busy
+)

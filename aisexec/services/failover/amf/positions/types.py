@@ -84,8 +84,8 @@ class Database(NamedTuple):
     """Returns a costlier form of the query, for an account that the first form cannot use."""
     is_login_refused: Callable[[str], bool] = lambda output: False
     """Returns True if the output of a failed query calls for the other form."""
-    is_full: Callable[[str], bool] = lambda output: False
-    """Returns True if the output of a query or of a check shows that the server has no free connection."""
+    is_busy: Callable[[str], bool] = lambda output: False
+    """Returns True if the output of a query or of a check shows that the server turns clients away."""
 
 
 def order_of(*, has_all: bool | None, other_has_all: bool | None) -> Order:

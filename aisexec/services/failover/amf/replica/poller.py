@@ -6,7 +6,7 @@ for an agent's action nor delays one. Its failure only makes the position unknow
 A query uses the agent's client, socket and password, which it passes in the environment. On a real node, the
 guard keeps one client running for all queries (aisexec/host/kept_clients.py).
 
-The answers also tell a server that is merely full from one that has failed, which its agent cannot.
+The answers also tell a server that is merely busy from one that has failed, which its agent cannot.
 """
 
 from __future__ import annotations
@@ -22,7 +22,13 @@ from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.drivers.secrets import secrets_of
 from aisexec.services.failover.amf.names import short_name
-from aisexec.services.failover.amf.positions import Database, ServerState, database_of, queried_database
+from aisexec.services.failover.amf.positions import (
+    REDIS,
+    Database,
+    ServerState,
+    database_of,
+    queried_database,
+)
 from aisexec.services.failover.amf.positions.types import detail
 from aisexec.totem.types import LOG_WARNING
 from aisexec_guard.protocol import NOT_SHOWN
@@ -40,6 +46,12 @@ ANSWER_TIME: Final = 10.0
 
 SILENCE_MAX: Final = QUERY_INTERVAL + ANSWER_TIME + 1.0
 """The seconds within which a member reports that its server no longer answers. An idle one sends nothing."""
+
+REDIS_BUSY_MAX: Final = 60.0
+"""The seconds for which a script may block Redis. Its agent's monitor waits as long for a slow command."""
+
+EXPLAIN_TIME: Final = 1.0
+"""The seconds for which a failed check waits for the query that may explain it."""
 
 EXCUSE_LOG_INTERVAL: Final = 600.0
 
@@ -99,8 +111,9 @@ class Poller:
         self._kill_time = ANSWER_TIME
         self.served_at = -inf
         """When the server last answered a query, or as a primary was seen to send a replica new writes."""
-        self._is_full = False
-        """True if the latest query has found all connections in use."""
+        self._is_busy = False
+        """True if the latest query has found the server busy."""
+        self._asked_about = 0
         self._excuse_logged_at = -inf
 
     @property
@@ -156,8 +169,17 @@ class Poller:
             self._interval = FIRST_INTERVAL
             self.refresh()
 
+    def asks_about(self, component: Component, check: Ran) -> bool:
+        """Begin a query and return True, if a check has just failed and the agent never says why."""
+        is_unexplained = check.status == ocf.GENERIC_ERROR and not check.timed_out and self.queried is REDIS
+        if not (is_unexplained and component.promotes) or check.number == self._asked_about:
+            return False
+        self._asked_about = check.number
+        self.refresh()
+        return True
+
     def excuses(self, component: Component, check: Ran) -> bool:
-        """Return True if a check may have failed for lack of a connection, while the server still works."""
+        """Return True if a check may have failed because the server turns clients away, but still works."""
         database = self.queried
         if self._polled is None or component.name != self._polled.name or database is None:
             return False
@@ -166,13 +188,14 @@ class Poller:
         if check.timed_out or not (check.status == ocf.GENERIC_ERROR or is_misread):
             return False
         # The agent sends some of its client's errors only to the system's log.
-        is_full = self._is_full or database.is_full(check.output)
-        if not is_full or self._context.now > self.served_at + SILENCE_MAX:
+        is_busy = self._is_busy or database.is_busy(check.output)
+        limit = REDIS_BUSY_MAX if database is REDIS else SILENCE_MAX
+        if not is_busy or self._context.now > self.served_at + limit:
             return False
         if self._context.now >= self._excuse_logged_at + EXCUSE_LOG_INTERVAL:
             self._excuse_logged_at = self._context.now
-            text = f"{short_name(component.name)}: ignoring failed checks, because the server works"
-            self._context.log(LOG_WARNING, f"{text}, but has no free connection; raise max_connections")
+            text = f"{short_name(component.name)}: ignoring failed checks, because the server works, but"
+            self._context.log(LOG_WARNING, f"{text} has no free connection or runs a long script")
         return True
 
     def _begin(self, *, is_repetition: bool = False) -> None:
@@ -231,7 +254,7 @@ class Poller:
         assert replica is not None
         database = queried_database(replica)
         assert database is not None
-        self._is_full = database.is_full(result.output)
+        self._is_busy = database.is_busy(result.output)
         if result.status:
             self._uses_other_login ^= database.is_login_refused(result.output)
             problem = f"the query {describe_failure(result)}"

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from aisexec.config.types.cluster import Check, Component, Kind
-from aisexec.services.base.programs import Ran, Watched
+from aisexec.services.base.programs import Watched
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
 from aisexec.services.failover.amf.drivers.environment import Fault, UnitEnvironment
@@ -21,6 +21,7 @@ from aisexec.services.failover.amf.drivers.systemd import (
     watch_systemd_unit,
 )
 from aisexec.services.failover.amf.limits import ROLE_CHECK_INTERVAL
+from aisexec.services.failover.amf.replica.poller import EXPLAIN_TIME, Poller
 from aisexec.services.failover.amf.replica.role import ReplicaRole
 from aisexec.services.failover.amf.runner import own_checks
 from aisexec.services.failover.amf.runner.disk_probes import DiskProbes
@@ -38,9 +39,9 @@ class Checks:
         drivers: Mapping[Kind, ProcessDriver],
         is_suspended: Callable[[], bool],
         role: ReplicaRole,
-        is_excused: Callable[[Component, Ran], bool],
+        position: Poller,
     ) -> None:
-        self._is_excused = is_excused
+        self._position = position
         self._role = role
         self.is_promoted_by_hand = False
         """True if checks are suspended, and the agent has last reported the standby replica as promoted."""
@@ -215,11 +216,15 @@ class Checks:
                 return Fault(component, end.removeprefix("it "))
             self.schedule(component)
             return None
+        if self._position.asks_about(component, event):
+            self._pending[event.number] = component
+            host.dispatcher.call_later(lambda _: self._env.waiter(event), EXPLAIN_TIME)
+            return None
         problem = driver.check_problem(component, event)
         if not problem:
             self.passed_at[component.name] = self._began_at[component.name]
             self._failing_since.pop(component.name, None)
-        elif self._is_excused(component, event) or self._may_have_waited_for_ring(component):
+        elif self._position.excuses(component, event) or self._may_have_waited_for_ring(component):
             self.schedule(component)
             return None
         if self.count(component, problem):
