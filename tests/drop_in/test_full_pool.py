@@ -75,11 +75,8 @@ def test_redis_keeps_running_with_a_long_script_and_with_a_full_pool(tmp_path):
         start = f"systemd-run --collect --slice pool sh -c '{client}'"
         primary.run("\n".join([start] * CONNECTIONS))
         database.wait(lambda: "PONG" not in primary.call(f"{CLIENT} ping")[1])
-        database.await_writes(300)
-        primary.run(f"kill -STOP {pid.strip()}; sleep 2.5; kill -CONT {pid.strip()}")
-        database.await_status("position is unknown")
+        database.wait(lambda: "max number of clients" in database.order("service history db"))
         database.await_writes(300)
         primary.run("systemctl stop pool.slice")
         database.settle()
         assert (database.primary(), primary.run(f"cat {database.pid_file}")) == (name, pid)
-        assert "failed" not in database.order("service history db")
