@@ -19,7 +19,8 @@ from collections.abc import Mapping
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.messages import PositionReport
 from aisexec.services.failover.amf.positions import Database, Order, ServerState
-from aisexec.services.failover.amf.table.positions import follows, reported
+from aisexec.services.failover.amf.table.fitness import has_lost_link
+from aisexec.services.failover.amf.table.positions import follows, primary_of, reported
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.structure import NamedTuple
 
@@ -112,7 +113,10 @@ class KeepingUp:
         # A restart discards the relay log, with the writes that the replica has acknowledged.
         has_restarted = primary.is_semi_sync and self._runs.get(unit.nodeid, state.run) != state.run
         is_behind = earlier is not None and earlier.is_behind and table.positions[unit.number].is_behind
-        return has_not_waited or has_restarted or is_behind
+        # A primary that waits without a link acknowledges nothing that its successor lacks.
+        source = primary_of(table, table.cluster.groups[unit.group])
+        is_excused = primary.is_waiting and source is not None and has_lost_link(table, source)
+        return has_not_waited or has_restarted or (is_behind and not is_excused)
 
     def _judge_stale(
         self, table: Table, unit: Unit, primary: ServerState, earlier: Report, *, has_not_waited: bool
