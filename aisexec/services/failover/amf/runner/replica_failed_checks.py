@@ -3,8 +3,8 @@
 A replica's check can fail because its primary has crashed, and a restart discards its relay log. So a replica
 whose server answers is restarted only beside a primary that has answered a query since that check.
 
-Without positions, MariaDB's recovery waits for post-demote instead (replica_owed.py). The replicas of other
-agents restart at once, because a synchronous primary may be waiting for them.
+Without positions, MariaDB's recovery waits for post-demote instead (replica_notifications.py). The replicas
+of other agents restart at once, because a synchronous primary may be waiting for them.
 """
 
 from __future__ import annotations
