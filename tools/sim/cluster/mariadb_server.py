@@ -150,7 +150,7 @@ class MariaDb(Database):
     def write_as_root(self, domain: int = 0) -> None:
         """Commit a row in spite of `read_only`, which makes a replica diverge."""
         self._errant.update(self._append(1, domain))
-        self.witness.copies -= set(filter(self._is_out_of_order, self.relay_log))
+        self.witness.copies -= {row for row in self.relay_log if self._is_out_of_order(row)}
 
     def _is_out_of_order(self, row: Row) -> bool:
         return any(own.domain == row.domain for own in self._errant)

@@ -18,7 +18,6 @@ from aisexec.services.failover.amf.health.following import replica_cause
 from aisexec.services.failover.amf.health.replicas import (
     UNTOLD,
     is_standby,
-    promote,
     read_database_log,
     repair_replica,
 )
@@ -38,7 +37,7 @@ from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Entity, Operation
-from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Advice, Condition, Fact
+from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Advice, Condition, Fact, aisctl
 from aisexec_ipc.status.rolling import CATCHING_UP
 
 _MOVING: Final = (Operation.SI_SWAP, Operation.LOCK, Operation.SHUTDOWN)
@@ -86,7 +85,8 @@ class LevelTargets:
                 group = table.cluster.groups[primary.group]
                 if has_lost_link(table, primary) and uses_positions(table, group):
                     given = Condition(Fact.DATA_LOST, (primary.node,))
-                    advice |= Advice.of(promote(group, targets[0], given=given))
+                    words = "service", "promote", label, targets[0].node, "--accept-data-loss"
+                    advice |= Advice.of(aisctl(*words, given=given, risky=True))
                 self.refusal = f"{label} stays on {primary.label}, because {cause}; {advice.clause}"
 
 
