@@ -33,8 +33,10 @@ def list_disk_uses(
     uses = []
     for use in list(islice(found, COMPARED_MAX)):
         uuid, kind = machine.probe_file_system(use.device) if time.monotonic() < deadline else ("", "")
+        # `identify_disk` follows no link outside /dev, because the start checks use it too.
+        device = machine.real_path(use.device) if use.device.startswith("/") else use.device
         if kind not in HARMLESS_TYPES:
-            uses.append(use._replace(identity=machine.identify_disk(use.device)._replace(uuid=uuid)))
+            uses.append(use._replace(identity=machine.identify_disk(device)._replace(uuid=uuid)))
     return uses
 
 
@@ -52,5 +54,5 @@ def _uses(cluster: Cluster, unit: Unit, step: Component, machine: Machine, where
     if step.systemd_unit and has_peers:
         name = full_name(step.systemd_unit)
         for source, remedy in automounted_disks(name, mounted_by_steps(cluster, unit), machine):
-            cause = f"{name} requires {source.device}, which stays mounted on each node"
+            cause = f"{name} makes each node mount {source.device}"
             yield use._replace(device=source.device, cause=cause, remedy=remedy)

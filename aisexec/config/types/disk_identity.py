@@ -83,7 +83,7 @@ def moving_disks(cluster: Cluster, nodeid: int) -> Iterator[tuple[Unit, Componen
 
     A rival is three words: a service that can run elsewhere meanwhile, and its mount unit and device.
     """
-    mounters = []
+    mounters: list[_Mounter] = []
     for unit in (unit for unit in cluster.units if unit.nodeid == nodeid):
         group = cluster.groups[unit.group]
         for step in unit.components if group.enabled and group.is_single_copy else ():
