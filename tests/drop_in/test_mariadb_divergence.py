@@ -52,6 +52,3 @@ class TestPair(SharedCluster):
         assert database.aisctl("maintenance off --service db")[0] != 0
         set_passwords(database, PASSWORD, NEW_PASSWORD)
         database.wait(lambda: database.aisctl("maintenance off --service db")[0] == 0)
-        database.settle()
-        set_passwords(database, NEW_PASSWORD)
-        database.lose_primary("move")

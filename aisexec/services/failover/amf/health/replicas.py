@@ -93,8 +93,9 @@ def switchover_by_hand(table: Table, group: Group) -> tuple[str, Advice] | None:
         names = abbreviate([unit.label for unit in suspects])
         what = f"agent's login to the replica on {names} fails, and the cluster would stop that replica"
         subject = (
-            "if you have changed the agent's password, let the servers accept the old one too until the"
-            " maintenance has ended (ALTER USER ... IDENTIFIED VIA ... OR ...), or else repair that login"
+            "if you have changed the agent's password, let the servers accept the old one too (ALTER USER"
+            " ... IDENTIFIED VIA ... OR ...) until they have restarted after the maintenance, or else repair"
+            " that login"
         )
         return what, Advice.of(act(Act.REMOVE_CAUSE, subject=subject))
     primary = abbreviate([unit.label for unit in units if unit.number in table.actives(group.instances[0])])
