@@ -164,3 +164,12 @@ def test_advice_ranks_stale_redis_replicas():
         steps = promotions(cluster)
         assert list(steps) == ["node3", "node2"]
         assert steps["node2"].purpose.endswith("or more bytes")
+
+
+def test_what_if_names_the_replica_that_a_write_of_its_own_has_put_ahead():
+    with databases(3) as cluster:
+        cluster["node3"].write_as_root()
+        cluster.run(5)
+        (move,) = json.loads(cluster.aisctl("node what-if node1 --json").output)["moves"]
+        cluster.play("power-off node1")
+        assert move["to"] == cluster.wait_for_primary() == "node3"

@@ -1,5 +1,6 @@
 """Within one history, the most advanced Redis replica takes over, and the scores decide a tie."""
 
+import json
 from math import inf
 
 import pytest
@@ -50,3 +51,10 @@ def test_score_decides_beside_the_previous_release():
         let_favourite_lag(cluster)
         cluster.play("power-off node1")
         assert cluster.wait_for_primary() == "node2"
+
+
+def test_what_if_names_the_replica_that_does_not_lag():
+    with databases(3, "redis") as cluster:
+        let_favourite_lag(cluster)
+        (move,) = json.loads(cluster.aisctl("node what-if node1 --json").output)["moves"]
+        assert move["to"] == "node3"

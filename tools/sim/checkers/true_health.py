@@ -66,17 +66,13 @@ def _check_failover(history: History, trial: Trial, move: Move) -> None:
 def _check_warning(history: History, trial: Trial, move: Move) -> None:
     """Check that a healthy cluster waits for an operator only if it has two nodes, and has warned of that.
 
-    Three nodes can do without an operator, so whatever prevents that must degrade the status. If an agent
-    elects the successor, `what-if` knows no node and no time, and the promotion itself is checked.
+    Three nodes can do without an operator, so whatever prevents that must degrade the status.
     """
     name = next(node.name for node in trial.status.nodes if node.nodeid == trial.nodeid)
     has_warned = any("confirm-off" in warning and name in warning for warning in trial.status.warnings)
     if trial.status.state is not Health.HEALTHY:
         return
-    promotions = _events(history, trial, "promoted")
-    if move.is_elected and any(event.content[0].endswith(f"={move.service}") for event in promotions):
-        return
-    if not ((move.needs_operator or move.is_elected) and has_warned and len(trial.status.nodes) == 2):
+    if not (move.needs_operator and has_warned and len(trial.status.nodes) == 2):
         how = "only after confirm-off" if move.needs_operator else "to no node"
         text = f"the status was healthy at {trial.at:.3f}, but {move.service} fails over from {name} {how}"
         raise Violation(PROPERTY, f"{text}. Warnings: {list(trial.status.warnings)}")

@@ -79,8 +79,6 @@ class Move(NamedTuple):
     target: int
     seconds: float
     needs_operator: bool
-    is_elected: bool = False
-    """True if `what-if` names no target, because the agent elects one."""
 
 
 class Outage(NamedTuple):

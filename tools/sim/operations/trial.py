@@ -21,8 +21,6 @@ OUTAGE: Final = 1.5
 AFTER_OUTAGE: Final = 7.0
 """Seconds for which the outage is watched. That covers a fence, and the end of a lease."""
 
-ELECTED: Final = "the agent would elect"
-
 SLOW_SERVER_MAX: Final = 120.0
 """Seconds within which each plan's slow database has become fast again."""
 
@@ -52,7 +50,6 @@ def put_to_the_test(site: Site, plan: Plan, operator: Operator, terminal: Termin
             target.nodeid if (target := site.named(move["to"] or "")) else 0,
             move["seconds"] or 0.0,
             move["waits_for"] == "operator",
-            ELECTED in move["note"],
         )
         for move in json.loads(answer.output)["moves"]
     )
@@ -66,8 +63,7 @@ def put_to_the_test(site: Site, plan: Plan, operator: Operator, terminal: Termin
     site.do(node.destroy)
     slow = slowness(site, plan, is_fenced=site.history.has_fence)
     until = began + max((move.seconds for move in moves), default=0.0) + slow + OVERTIME
-    until += WATCH_TIMEOUT * any(move.is_elected for move in moves)
-    awaited = [move.service for move in moves if move.target or move.is_elected]
+    awaited = [move.service for move in moves if move.target]
     while site.now < until and not all(map(probes.host_of, awaited)):
         site.wait(0.5)
     site.history.logbook.append(Trial(began, site.now, node.nodeid, services, reading.health, moves, slow))

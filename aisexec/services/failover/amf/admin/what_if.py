@@ -48,7 +48,7 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
             yield Row(Entity.INSTANCE, instance.name, instance.label, "unknown", note)
         return
     groups = sorted(cluster.groups, key=lambda group: table.ties.order[group.number])
-    then = plan_without(table, groups, lost if may_act else table.present)
+    then = plan_without(table, groups, lost if may_act else table.present, is_crash=True)
     moves = list(_moves(table, groups, then))
     if not may_act:
         note = "nobody: " + ("the cluster has only one node" if view.is_single_node else "there is no quorum")

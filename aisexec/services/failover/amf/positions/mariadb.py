@@ -173,6 +173,16 @@ def has_diverged(position: str, other: str, *, from_source: bool = False) -> boo
     return any(_has_all(one, two) is False and _has_all(two, one) is False for one, two in pairs)
 
 
+def has_other_writer(position: str, other: str) -> bool:
+    """Return True if a position has a write of a server that the other position does not name."""
+    try:
+        own, theirs = _read_both(position, other)
+    except ValueError:
+        return False
+    writers = {gtid[:2] for gtid in theirs.applied}
+    return any(gtid[:2] not in writers for gtid in own.applied)
+
+
 def without_repetitions(position: str) -> str:
     """Return a position that lists each GTID once, so that all of its domains count."""
     return "+".join(",".join(dict.fromkeys(part.split(","))) for part in position.split("+"))
