@@ -29,6 +29,7 @@ SLOW_COMMIT = 0.01
 class Database(Replicated):
     kind = "mariadb"
     port = 3306
+    is_synchronous = True
     pid_file = "/run/mysqld/mysqld.pid"
     server_evidence = r"""
         mariadb -e 'select @@gtid_binlog_state, @@gtid_slave_pos, @@read_only; show slave status\G' |
@@ -39,8 +40,7 @@ class Database(Replicated):
     def set_up(self, edit=str):
         """`edit` changes the recipe's first.sql and its service."""
         self.page = Page("recipes", self.servers)
-        text = self.page.path.read_text()
-        self._section = re.search(r"^## Replicated MariaDB\n(.*?)^## ", text, re.M | re.S)[1]
+        self._section = self.page.section("Replicated MariaDB")
         self.steps = re.findall(r"^\d\. `(.+)`$", self._section, re.M)
         # A server that is stopped in the middle of its start can hang.
         self.run_everywhere("systemctl start mariadb")
@@ -82,6 +82,17 @@ class Database(Replicated):
         clients = len(self.replicas())
         wanted = {f"Rpl_semi_sync_master_clients\t{clients}", "Rpl_semi_sync_master_status\tON"}
         self.wait(lambda: wanted <= set(self.servers[self.primary()].call(status)[1].splitlines()))
+
+    def replace_data(self, replica, meanwhile=lambda: None):
+        """Follow the recipe's section on a new copy. The dump waits for `meanwhile`."""
+        self.standby(replica)
+        script = self.page.block("mv -T").replace("alpha", self.primary())
+        start, dump, rest = script.partition("ssh ")
+        self.servers[replica].run(start, TIMEOUT)
+        meanwhile()
+        self.servers[replica].run(f"cd /root\n{dump}{rest}", TIMEOUT)
+        self.settle()
+        self.servers[replica].run("rm -r /root/dump.sql /var/lib/mysql.old")
 
     def lock_table(self, name, seconds):
         """Keep a replica from applying rows, as a backup does."""

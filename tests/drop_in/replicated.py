@@ -35,13 +35,28 @@ class Writer:
         self._file = file
         self._first_rows = itertools.count(0, writer.ROWS_MAX)
         self._process = None
+        self._given_up = set()
         file.touch()
 
-    def start(self, kind, address):
+    def start(self, kind, address, *login):
         if self._process is None:
-            command = [sys.executable, "-I", writer.__file__, kind, address, str(next(self._first_rows))]
+            self._target = kind, address, login
             with self._file.open("a") as output:
-                self._process = subprocess.Popen(self._host.enter(command), stdout=output)
+                self._process = subprocess.Popen(self._command(next(self._first_rows)), stdout=output)
+
+    def _command(self, job):
+        kind, address, login = self._target
+        return self._host.enter([sys.executable, "-I", writer.__file__, kind, address, str(job), *login])
+
+    @contextmanager
+    def full_pool(self):
+        """Take all of the server's other connections meanwhile."""
+        with subprocess.Popen(self._command("pool"), stdout=subprocess.PIPE) as pool:
+            try:
+                assert int(pool.stdout.readline()) > 0
+                yield
+            finally:
+                pool.kill()
 
     def stop(self):
         if self._process is not None:
@@ -55,7 +70,11 @@ class Writer:
         return {int(row): float(when) for row, when in map(str.split, lines)}
 
     def acknowledged(self):
-        return set(self.times())
+        return set(self.times()) - self._given_up
+
+    def give_up(self, rows):
+        """Stop expecting rows whose loss the manual allows."""
+        self._given_up |= rows
 
     def longest_pause(self, since):
         times = [since, *(when for when in self.times().values() if when > since)]
@@ -73,6 +92,8 @@ class Replicated(ABC):
     """A script that shows the state of the server."""
     address: str
     """The virtual IP."""
+    is_synchronous = False
+    """True if a crash of the primary may lose no acknowledged row."""
     timeout = 90.0
     """The seconds after which a wait fails."""
 

@@ -41,14 +41,6 @@ def shut_down_and_boot(database, order, has_writer):
     database.assert_no_row_is_lost(f"boot after {' '.join(names)}")
 
 
-def copy_data(database, replica):
-    """Follow the recipe's section on a new copy, from its standby on."""
-    script = database.page.block("mv -T").replace("alpha", database.primary())
-    database.servers[replica].run(f"cd /root\n{script}")
-    database.settle()
-    database.servers[replica].run("rm -r /root/dump.sql /var/lib/mysql.old")
-
-
 class Recipe(SharedCluster):
     database_class = Database
 
@@ -101,8 +93,7 @@ class Recipe(SharedCluster):
         database.wait(lambda: "1236" in database.servers[replica].run("tail -50 /var/log/mysql/error.log"))
         database.await_status("db: degraded")
 
-        database.standby(replica)
-        copy_data(database, replica)
+        database.replace_data(replica)
         database.order(f"service move db {replica}")
         database.settle()
         database.lose_primary("cut_power")
@@ -112,8 +103,7 @@ class Recipe(SharedCluster):
         database.sql(replica, "insert into d.other values (2)")
         database.await_status("db: degraded", STALE)
         database.assert_refused(f"service move db {replica}")
-        database.standby(replica)
-        copy_data(database, replica)
+        database.replace_data(replica)
 
 
 class TestTwoOnDebian12(Recipe):

@@ -2,37 +2,13 @@
 
 import pytest
 
-from tests.drop_in.replicated import PLANNED, Replicated, SharedCluster
-from tests.drop_in.writer import PASSWORD
-from tests.drop_in.year.recipe import apply
+from tests.drop_in.redis_replicas import Redis
+from tests.drop_in.replicated import PLANNED, SharedCluster
 from tests.drop_in.year.servers import PAIR
-from tests.harness.pages import ROOT, blocks
 
 pytestmark = pytest.mark.timeout(1800)
 
-CLIENT = f"redis-cli -e --no-auth-warning -a {PASSWORD}"
-SETTINGS = f"bind 0.0.0.0\nrequirepass {PASSWORD}\nmasterauth {PASSWORD}\nappendonly yes\n"
 MOVES = 20
-
-
-class Redis(Replicated):
-    kind = "redis"
-    port = 6379
-    pid_file = "/run/redis/redis-server.pid"
-    server_evidence = f"{CLIENT} info replication; tail -15 /var/log/redis/redis-server.log"
-    address = "192.0.2.12"
-
-    def set_up(self):
-        self.run_everywhere("systemctl disable --now redis-server")
-        self.run_everywhere(f"echo '{SETTINGS}' >>/etc/redis/redis.conf")
-        page = blocks([ROOT / "docs/operating/replicas.md"])
-        (example,) = (block.text for block in page if "ocf:heartbeat:redis" in block.text)
-        self.await_health()
-        apply(self.servers["alpha"], "amf.conf", example)
-
-    def rows(self, name):
-        status, output = self.servers[name].call(f"{CLIENT} smembers rows")
-        return set() if status else set(map(int, output.split()))
 
 
 def command_for(database, event):

@@ -1,7 +1,7 @@
 """A client that writes numbered rows, and prints the number and the time of each acknowledged one.
 
-Usage: writer.py mariadb|redis ADDRESS FIRST_ROW. It speaks the protocols itself, because starting a client
-program for each row would take the processor from the cluster.
+Usage: writer.py mariadb|redis ADDRESS FIRST_ROW|pool [REDIS_PASSWORD]. It speaks the protocols itself,
+because starting a client program for each row would take the processor from the cluster.
 """
 
 import socket
@@ -10,6 +10,7 @@ import sys
 import time
 
 ROWS_MAX = 1_000_000
+POOL_MAX = 500
 PAUSE = 0.03
 CONNECT_TIMEOUT = 0.2
 ANSWER_TIMEOUT = 1.0
@@ -49,9 +50,9 @@ class MariaDB:
 class Redis:
     port = 6379
 
-    def __init__(self, stream):
+    def __init__(self, stream, password=PASSWORD):
         self._stream = stream
-        self._ask(f"auth {PASSWORD}", b"+OK\r\n")
+        self._ask(f"auth {password}", b"+OK\r\n")
 
     def write(self, row):
         self._ask(f"sadd rows {row}", b":1\r\n")
@@ -63,15 +64,33 @@ class Redis:
             raise ConnectionError(answer)
 
 
-def main(kind, address, first_row):
+def fill_pool(protocol, address, login):
+    """Take all of the server's connections, and each that becomes free. Print a line at the first refusal."""
+    pool = []
+    is_full = False
+    while len(pool) < POOL_MAX:
+        try:
+            connection = socket.create_connection((address, protocol.port), ANSWER_TIMEOUT)
+            pool.append(protocol(connection.makefile("rwb"), *login))
+        except OSError:
+            if not is_full:
+                print(len(pool), flush=True)
+            is_full = True
+            time.sleep(10 * PAUSE)
+
+
+def main(kind, address, first_row, *login):
     protocol = {"mariadb": MariaDB, "redis": Redis}[kind]
+    if first_row == "pool":
+        fill_pool(protocol, address, login)
+        return
     rows = iter(range(int(first_row), int(first_row) + ROWS_MAX))
     for _ in rows:
         try:
             with socket.create_connection((address, protocol.port), CONNECT_TIMEOUT) as connection:
                 connection.settimeout(ANSWER_TIMEOUT)
                 with connection.makefile("rwb") as stream:
-                    session = protocol(stream)
+                    session = protocol(stream, *login)
                     for row in rows:
                         session.write(row)
                         print(row, time.monotonic(), flush=True)

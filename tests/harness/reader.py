@@ -177,6 +177,12 @@ class Page:
         assert texts, f"{self.path} has no code block that begins with {start!r}"
         return texts[0]
 
+    def section(self, heading: str) -> str:
+        """Return the text between a heading and the next one."""
+        found = re.search(rf"^#+ {re.escape(heading)}\n(.*?)(?=^#+ |\Z)", self.path.read_text(), re.M | re.S)
+        assert found, f"{self.path} has no heading {heading!r}"
+        return found[1]
+
     def write(self, start: str, path: str, on: str) -> None:
         """Write the code block that begins with `start` to `path` on the machines."""
         for name in on.split():

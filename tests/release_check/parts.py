@@ -73,6 +73,7 @@ def parts_for(commit):
         "upgrade": _drop_in(UPGRADE),
         "year-postgresql": _year("postgresql", seed),
         "year-patroni": _year("patroni", seed),
+        "routine": _drop_in(["test_routine.py"]),
         "integrations": _drop_in(INTEGRATIONS),
         "pairs": _pairs(int(commit[:7], 16)),
         "simulations": Part(_module("tests.release_check.seeds", seed, SIMULATION_CPU_SECONDS)),

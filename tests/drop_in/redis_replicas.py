@@ -1,0 +1,42 @@
+"""Sets up replicated Redis as docs/operating/recipes.md says."""
+
+from tests.drop_in.replicated import Replicated
+from tests.drop_in.writer import PASSWORD
+from tests.drop_in.year.recipe import apply
+from tests.drop_in.year.servers import TIMEOUT
+from tests.harness.reader import Page
+
+CLIENT = f"redis-cli -e --no-auth-warning -a {PASSWORD}"
+SETTINGS = f"bind 0.0.0.0\nrequirepass {PASSWORD}\nmasterauth {PASSWORD}\nappendonly yes\n"
+
+
+class Redis(Replicated):
+    kind = "redis"
+    port = 6379
+    pid_file = "/run/redis/redis-server.pid"
+    address = "192.0.2.12"
+    client = CLIENT
+
+    @property
+    def server_evidence(self):
+        return f"{self.client} info replication; tail -15 /var/log/redis/redis-server.log"
+
+    def set_up(self):
+        self.page = Page("recipes", self.servers)
+        self.run_everywhere("systemctl disable --now redis-server")
+        self.run_everywhere(f"echo '{SETTINGS}' >>/etc/redis/redis.conf")
+        self.await_health()
+        apply(self.servers["alpha"], "amf.conf", Page("replicas", self.servers).block("service db {"))
+
+    def ask(self, name, command):
+        return self.servers[name].run(f"{self.client} {command}", TIMEOUT).strip()
+
+    def rows(self, name):
+        status, output = self.servers[name].call(f"{self.client} smembers rows")
+        return set() if status else set(map(int, output.split()))
+
+    def use_password(self, password):
+        """Give the test's own clients another password."""
+        self.client = CLIENT.replace(PASSWORD, password)
+        self.writer.stop()
+        self.writer.start(self.kind, self.address, password)
