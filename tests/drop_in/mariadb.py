@@ -25,6 +25,19 @@ LAG = 50
 SLOW_COMMIT = 0.01
 """Seconds that a replica sleeps in each commit of a backlog. It still gains on the writer."""
 
+REPLICA_ACCOUNTS = f"""\
+create user replica identified by '{PASSWORD}', replica@localhost identified by '{PASSWORD}';
+grant replication slave on *.* to replica;
+grant super, process, reload, read_only admin, slave monitor on *.* to replica@localhost;
+grant replication slave admin, replication master admin, connection admin on *.* to replica@localhost;
+"""
+
+
+def with_replica_accounts(text):
+    """Use the accounts of the recipe up to 2.0.0, with which the agent's own login needs the password."""
+    text = re.sub(r"(grant replication slave .* root@.*\n)+", REPLICA_ACCOUNTS, text)
+    return text.replace("replication_user=root", "replication_user=replica")
+
 
 class Database(Replicated):
     kind = "mariadb"
@@ -121,3 +134,8 @@ class Database(Replicated):
     def logs_with_password(self):
         script = f"journalctl --no-pager | grep -e {PASSWORD}; grep -rIs -e {PASSWORD} /var/log"
         return "".join(self.servers[name].call(f"set +e; {script}")[1] for name in self.servers.running())
+
+
+class DatabaseWithReplicaAccounts(Database):
+    def set_up(self):
+        super().set_up(with_replica_accounts)

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from tests.drop_in.mariadb import Database
+from tests.drop_in.mariadb import Database, DatabaseWithReplicaAccounts
 from tests.drop_in.replicated import STALE, SharedCluster
 from tests.drop_in.year.servers import PAIR, SPARE
 
@@ -62,15 +62,6 @@ class Recipe(SharedCluster):
             database.await_writes()
             database.settle()
         assert database.primary() == primary
-
-    def test_password_reaches_no_log_if_the_agent_lacks_a_privilege(self, database):
-        old = database.primary()
-        database.sql(old, f"set sql_log_bin = 0; revoke {REPLICA_PRIVILEGES} from replica@localhost")
-        database.lose_primary("move")
-        database.wait(lambda: "Access denied" in database.servers[old].run("journalctl --no-pager"))
-        database.sql(old, f"set sql_log_bin = 0; grant {REPLICA_PRIVILEGES} to replica@localhost")
-        database.settle()
-        assert not database.logs_with_password()
 
     def test_replica_gets_a_new_copy_after_the_binary_logs_have_expired(self, database):
         """The primary's state has entries that no later write renews: of another server, and of a domain."""
@@ -129,6 +120,24 @@ class TestTwoOnDebian13(TestTwoOnDebian12):
 
 
 class TestThreeOnDebian13(TestThreeOnDebian12):
+    release = "13"
+
+
+class TestReplicaAccounts(SharedCluster):
+    database_class = DatabaseWithReplicaAccounts
+    nodes = PAIR
+
+    def test_password_reaches_no_log_if_the_agent_lacks_a_privilege(self, database):
+        old = database.primary()
+        database.sql(old, f"set sql_log_bin = 0; revoke {REPLICA_PRIVILEGES} from replica@localhost")
+        database.lose_primary("move")
+        database.wait(lambda: "Access denied" in database.servers[old].run("journalctl --no-pager"))
+        database.sql(old, f"set sql_log_bin = 0; grant {REPLICA_PRIVILEGES} to replica@localhost")
+        database.settle()
+        assert not database.logs_with_password()
+
+
+class TestReplicaAccountsOnDebian13(TestReplicaAccounts):
     release = "13"
 
 

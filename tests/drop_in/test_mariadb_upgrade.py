@@ -6,7 +6,7 @@ import pytest
 
 from aisexec.version import VERSION
 from tests.drop_in.deb import released_package
-from tests.drop_in.mariadb import Database
+from tests.drop_in.mariadb import Database, with_replica_accounts
 from tests.drop_in.year.servers import PAIR, TIMEOUT
 from tests.harness.released import PREVIOUS
 
@@ -14,8 +14,8 @@ pytestmark = pytest.mark.timeout(1800)
 
 
 def with_mysqld_safe(text):
-    """The previous release's recipe has fewer privileges, and no `binary`."""
-    return re.sub(r" binary=\S+|grant replication slave admin.*", "", text)
+    """An earlier release's recipe has fewer privileges, and no `binary`."""
+    return re.sub(r" binary=\S+|grant replication slave admin.*", "", with_replica_accounts(text))
 
 
 def kill_behind_the_agent(database, name):

@@ -5,7 +5,7 @@ The acts of a database share one cluster, under a writer. See "The routine" in t
 
 import pytest
 
-from tests.drop_in.mariadb import Database
+from tests.drop_in.mariadb import Database, DatabaseWithReplicaAccounts
 from tests.drop_in.redis_replicas import Redis
 from tests.drop_in.replicated import SharedCluster
 from tests.drop_in.routine import mariadb_acts as mariadb
@@ -37,6 +37,10 @@ ACTS = {
         Act(mariadb.load_a_dump_of_another_cluster, crash="cut_power"),
         Act(mariadb.copy_a_large_database),
     ),
+    DatabaseWithReplicaAccounts: (
+        Act(mariadb.change_the_password, interrupts=True),
+        Act(mariadb.change_the_password_in_maintenance, interrupts=True),
+    ),
     Redis: (
         Act(redis.dump_and_load),
         Act(redis.compact_the_files, crash="cut_power"),
@@ -59,6 +63,15 @@ class TestMariaDB(SharedCluster):
     nodes = (*PAIR, SPARE)
 
     @each_act(Database)
+    def test_act(self, database, act):
+        Judge(database).play(act)
+
+
+class TestEarlierAccounts(SharedCluster):
+    database_class = DatabaseWithReplicaAccounts
+    nodes = PAIR
+
+    @each_act(DatabaseWithReplicaAccounts)
     def test_act(self, database, act):
         Judge(database).play(act)
 
