@@ -25,6 +25,7 @@ class Redis(Replicated):
         self.page = Page("recipes", self.servers)
         self.run_everywhere("systemctl disable --now redis-server")
         self.run_everywhere(f"echo '{SETTINGS}' >>/etc/redis/redis.conf")
+        self.run_everywhere(self.page.block("dpkg-statoverride"))
         self.await_health()
         apply(self.servers["alpha"], "amf.conf", Page("replicas", self.servers).block("service db {"))
 

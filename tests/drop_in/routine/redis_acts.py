@@ -44,9 +44,12 @@ def fill_the_pool(database):
 
 
 def rewrite_the_configuration(database):
+    """The recipe makes the servers refuse, so the administrator edits the file."""
     for name in database.nodes:
         database.ask(name, "config set maxmemory 200mb")
-        database.ask(name, "config rewrite")
+        machine = database.servers[name]
+        assert "Permission denied" in machine.call(f"{database.client} config rewrite")[1]
+        machine.run("echo 'maxmemory 200mb' >>/etc/redis/redis.conf")
     watch(database, CHECKS, runs)
 
 
