@@ -1,6 +1,7 @@
 """A replicated database on Debian machines, under a writer that records each acknowledged row."""
 
 import itertools
+import math
 import subprocess
 import sys
 import time
@@ -101,6 +102,7 @@ class Replicated(ABC):
         self.servers = servers
         self.nodes = list(servers.machines)
         self.writer = writer
+        self.killed_at = dict.fromkeys(self.nodes, -math.inf)
         self._in_standby = set()
 
     @classmethod
@@ -264,6 +266,7 @@ class Replicated(ABC):
     def kill(self, name):
         """Clear earlier failures first, so that the crashes of several tests do not exhaust a node."""
         self.order("service clear db")
+        self.killed_at[name] = time.monotonic()
         self.servers[name].run(f"kill -KILL $(cat {self.pid_file})")
 
     def lose_primary(self, event):

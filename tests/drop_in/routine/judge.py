@@ -18,6 +18,9 @@ PATIENCE = 12.0
 RECOVERY_MAX = 120.0
 """The seconds in which the advice must lead to a healthy cluster."""
 
+RESTART_LOOP = 60.0
+"""A second kill on one node within these seconds would leave the service degraded for as long."""
+
 
 class Act(NamedTuple):
     play: Callable
@@ -64,7 +67,7 @@ class Judge:
 
     def _move(self, unfit):
         database, began = self._database, time.monotonic()
-        target = next(name for name in database.replicas() if name not in unfit)
+        target = min((name for name in database.replicas() if name not in unfit), key=database.killed_at.get)
         database.order(f"service move db {target}")
         self._await_service("the move", began)
         assert database.primary() == target, database.evidence()
@@ -78,7 +81,8 @@ class Judge:
         database.wait(lambda: all(replicated <= database.rows(name) for name in fit))
         database.wait(lambda: set(fit) <= set(self._service()["standby"]))
         old, began = database.primary(), time.monotonic()
-        getattr(database, event)(old)
+        is_loop = began - database.killed_at[old] < RESTART_LOOP
+        getattr(database, "cut_power" if is_loop else event)(old)
         latest = self._writer.acknowledged() - replicated
         self._await_service("the crash", began)
         if not database.is_synchronous:
