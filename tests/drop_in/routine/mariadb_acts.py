@@ -132,20 +132,31 @@ def _password_change(database):
     return both, only_new, service.replace(old, new)
 
 
+def _servers(database):
+    return {(name, database.servers[name].call(f"cat {database.pid_file}")) for name in database.nodes}
+
+
+def _await_restart(database, servers):
+    """The status is still healthy for a moment before the restart begins."""
+    database.wait(lambda: servers.isdisjoint(_servers(database)))
+    database.await_health()
+
+
 def change_the_password(database):
     both, only_new, service = _password_change(database)
+    servers = _servers(database)
     database.sql(database.primary(), both)
     database.await_writes()
     database.await_replication()
     apply(database.servers["alpha"], "amf.conf", service)
-    database.order("status --wait")
-    database.await_health()
+    _await_restart(database, servers)
     database.sql(database.primary(), only_new)
 
 
 def change_the_password_in_maintenance(database):
     """If the agent's own login fails, the refusal must say so, and the old password is the way out."""
     both, only_new, service = _password_change(database)
+    servers = _servers(database)
     primary = database.primary()
     database.order("maintenance on --service db")
     database.sql(primary, only_new)
@@ -157,8 +168,7 @@ def change_the_password_in_maintenance(database):
         assert "password" in output
         database.sql(primary, both)
         database.wait(lambda: database.aisctl("maintenance off --service db")[0] == 0)
-    database.order("status --wait")
-    database.await_health()
+    _await_restart(database, servers)
     database.sql(database.primary(), only_new)
 
 
