@@ -6,7 +6,7 @@ import pytest
 
 from aisexec.services.failover.amf.replica.poller import SILENCE_MAX
 from tests.drop_in.mariadb import Database
-from tests.drop_in.test_redis_positions import CLIENT, Redis
+from tests.drop_in.redis_replicas import CLIENT, Redis
 from tests.drop_in.writer import USER
 from tests.drop_in.year.servers import PAIR
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.drop_in.mariadb import PASSWORD, Database
+from tests.drop_in.mariadb import PASSWORD, Database, DatabaseWithReplicaAccounts
 from tests.drop_in.replicated import SharedCluster
 from tests.drop_in.year.servers import PAIR, SPARE
 
@@ -31,7 +31,7 @@ def test_diverged_replica_blocks_nothing(tmp_path, event):
 
 
 class TestPair(SharedCluster):
-    database_class = Database
+    database_class = DatabaseWithReplicaAccounts
     nodes = PAIR
 
     def test_domain_of_a_dump_is_ignored(self, database):

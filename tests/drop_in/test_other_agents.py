@@ -3,7 +3,7 @@
 import pytest
 
 from tests.drop_in.mariadb import Database
-from tests.drop_in.test_redis_positions import SETTINGS, Redis
+from tests.drop_in.redis_replicas import SETTINGS, Redis
 from tests.drop_in.year.recipe import apply
 from tests.drop_in.year.servers import PAIR
 
