@@ -166,6 +166,20 @@ def test_successor_applies_its_backlog_first():
         assert not cluster.lost_rows()
 
 
+@pytest.mark.parametrize("keeps_writing", [False, variant(True)])
+def test_primary_stays_if_only_a_diverged_replica_has_its_last_writes(keeps_writing):
+    with busy("mariadb", 3) as cluster:
+        cluster["node3"].write_as_root()
+        assert cluster.wait(lambda: cluster.current() == ["node1", "node2"])
+        set_carrier(cluster, "node1", is_up=False)
+        cluster["node2"].link = Link.SILENT
+        cluster["node1"].write(5)
+        if keeps_writing:
+            assert cluster.wait(lambda: cluster.current() == ["node1"], 20)
+        cluster.stop_writer()
+        assert_stays(cluster, 8)
+
+
 def stop_waiting(cluster):
     cluster["node1"].waits = False
     pull_cable(cluster)

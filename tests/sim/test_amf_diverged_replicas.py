@@ -55,6 +55,16 @@ def test_crashed_primary_returns_beside_its_diverged_replica(seconds):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.parametrize("end", ["crash node1 db", "power-off node1"])
+def test_primary_that_restarts_is_awaited_for_writes_that_only_a_diverged_replica_has(end):
+    with databases(3) as cluster:
+        diverge(cluster, "node2", 5)
+        cluster["node3"].link = Link.SILENT
+        cluster.play("run 1", "slow node1 start 3", end)
+        assert cluster.wait_for_primary(30) == ("node1" if "crash" in end else "node3")
+        assert "crash" not in end or not cluster.lost_rows()
+
+
 @pytest.mark.parametrize("has_relay_log", [False, True], ids=["stored now", "stored by 2.0.0"])
 def test_stored_position_of_a_diverged_replica_blocks_nothing(has_relay_log):
     with databases(3) as cluster:

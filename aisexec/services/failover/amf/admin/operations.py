@@ -219,9 +219,7 @@ def _validate_promotion(table: Table, command: AdminCommand) -> Verdict:
         if may_move and has_lost_link(table, other) and table.can_stop(other):
             continue  # no replica can catch up with that primary, so the command demotes it
         if other.nodeid in table.present:
-            return Verdict(
-                CsError.BAD_OPERATION, f"it is active on {other.node}; use move"
-            )
+            return Verdict(CsError.BAD_OPERATION, f"it is active on {other.node}; use move")
         text = f"it may still run on {other.node}. {confirm_off(other.node).text}"
         return Verdict(CsError.BAD_OPERATION, text)
     reason = next(table.obstacles(unit), "")

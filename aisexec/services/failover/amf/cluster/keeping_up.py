@@ -20,7 +20,7 @@ from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.messages import PositionReport
 from aisexec.services.failover.amf.positions import Database, Order, ServerState
 from aisexec.services.failover.amf.table.fitness import has_lost_link
-from aisexec.services.failover.amf.table.positions import follows, primary_of, reported
+from aisexec.services.failover.amf.table.positions import follows, is_outrun, primary_of, reported
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.structure import NamedTuple
 
@@ -116,7 +116,7 @@ class KeepingUp:
         # A primary that waits without a link acknowledges nothing that its successor lacks.
         source = primary_of(table, table.cluster.groups[unit.group])
         is_excused = primary.is_waiting and source is not None and has_lost_link(table, source)
-        return has_not_waited or has_restarted or (is_behind and not is_excused)
+        return has_not_waited or has_restarted or (is_behind and (not is_excused or is_outrun(table, unit)))
 
     def _judge_stale(
         self, table: Table, unit: Unit, primary: ServerState, earlier: Report, *, has_not_waited: bool

@@ -30,6 +30,7 @@ from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.fitness import has_lost_link
 from aisexec.services.failover.amf.table.positions import (
     follows,
+    is_outrun,
     is_redis,
     report_of,
     reported,
@@ -233,4 +234,4 @@ def _could_fail_over(table: Table, primary: Unit, target: Unit) -> bool:
     if own is None or replica is None or not has_lost_link(table, primary) or has_lost_link(table, target):
         return False
     # A MariaDB that has stopped waiting for its replicas may have acknowledged writes that they lack.
-    return replica.is_applying and (is_redis(primary) or own.is_waiting)
+    return replica.is_applying and (is_redis(primary) or (own.is_waiting and not is_outrun(table, target)))

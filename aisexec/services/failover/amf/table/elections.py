@@ -5,6 +5,7 @@ write once any one replica has received it, and a restart discards what that rep
 choice waits while a write may be on a server that it cannot use.
 
 A replica that has diverged keeps receiving, but can apply nothing, so it neither wins nor blocks the choice.
+It still acknowledges writes, so a last primary that is restarting is awaited if the others lack those.
 
 Only current replicas are chosen, so the election does not affect the rules of the record, or their model.
 
@@ -39,6 +40,7 @@ from aisexec.services.failover.amf.table.last_position import (
 from aisexec.services.failover.amf.table.positions import (
     final,
     has_reported_final,
+    is_outrun,
     is_redis,
     reported,
     uses_positions,
@@ -142,6 +144,9 @@ class _Electorate:
         stale = (unit for unit in self._units if unit not in self._current)
         if ahead := [unit for unit in stale if self._is_ahead(unit, best)]:
             return _wait(Cause.STALE_AHEAD, ahead)
+        returning = [unit for unit in self._current if unit not in self._compared and self._is_starting(unit)]
+        if returning and self._ignores_diverged and is_outrun(self._table, best[0]):
+            return _wait(Cause.STARTING, returning)  # the last primary has what a diverged one acknowledged
         if usable := [unit for unit in best if self._is_usable(unit)]:
             return Election(_ranks({unit.number: self._merit(unit, usable) for unit in usable}))
         return _wait(Cause.STARTING if any(map(self._is_coming, best)) else Cause.UNUSABLE, best)

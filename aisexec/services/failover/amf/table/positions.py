@@ -9,7 +9,7 @@ from __future__ import annotations
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.failover.amf.messages import PositionReport
-from aisexec.services.failover.amf.positions import REDIS, ServerState, database_of, queried_database
+from aisexec.services.failover.amf.positions import MARIADB, REDIS, ServerState, database_of, queried_database
 from aisexec.services.failover.amf.table.promotions import possible_primaries, promotions
 from aisexec.services.failover.amf.table.state import Table
 
@@ -72,6 +72,17 @@ def follows(table: Table, unit: Unit) -> bool:
     # An agent can also name the primary by an address, so only the name of another node is wrong.
     others = {node.name for node in table.cluster.nodes if node.nodeid != primary.nodeid}
     return any(state.is_following and state.source not in others for state in report.state)
+
+
+def is_outrun(table: Table, unit: Unit) -> bool:
+    """Return True if a MariaDB replica that cannot apply, and so may have diverged, has received more.
+
+    It may then have acknowledged writes that a promotion of this unit would lose.
+    """
+    own = reported(table, unit)
+    others = (reported(table, table.cluster.units[one]) for one in table.cluster.groups[unit.group].units)
+    stuck = (other for other in others if other and not other.is_applying and other.applied != other.received)
+    return own is not None and any(MARIADB.distance(own.received, other.received) for other in stuck)
 
 
 def on_report(table: Table, report: PositionReport, sender: int) -> None:
