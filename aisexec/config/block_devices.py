@@ -22,6 +22,9 @@ DEVICES_MAX: Final = 256
 _WWID: Final = re.compile(r"(?:naa|eui|uuid)\.[0-9a-f-]*[1-9a-f][0-9a-f-]*")
 """The other forms consist of a model and a serial number, which all virtual machines may have in common."""
 
+_AMBIGUOUS_WWID: Final = re.compile(r"eui\.5254000000|naa\.500000000000|000c29|naa\.60022480")
+"""QEMU and USB adapters give many disks one id. A copied disk of VMware or Hyper-V can keep its id."""
+
 _LOOP_GET_STATUS64: Final = 0x4C05
 _LOOP_INFO_SIZE: Final = 232
 
@@ -34,19 +37,18 @@ def identify(device: str, by_number: str = BY_NUMBER) -> DiskIdentity:
     top = Path(by_number, number).resolve()
     if image := _image_of(path, top):
         return DiskIdentity((_local_id(image),))
-    disks = {_wwid(disk) or _local_id(_read(disk / "dev") or number) for disk in _disks_beneath(top)}
-    mapped = _read(top / "dm/uuid") or _read(top / "dm/name")
-    # A multipath device is the same volume as each of its paths, and so are their partitions.
-    part = re.match(r"(?:part(\d+)-)?mpath-", mapped)
-    volume = (part[1] or "") if part else mapped or _read(top / "partition")
-    return DiskIdentity(tuple(sorted(disks)), volume)
+    layers, lowest = _devices_beneath(top)
+    disks = {_wwid(disk) or _local_id(_read(disk / "dev") or number) for disk in lowest}
+    # Two RAID arrays on the same disks differ only in the partitions beneath them.
+    parts = sorted(set(filter(None, map(_part_of, layers[1:]))))
+    return DiskIdentity(tuple(sorted(disks)), "/".join([_part_of(top), *parts]))
 
 
 def drbd_beneath(device: str, by_number: str = BY_NUMBER, backups: str = LVM_BACKUPS) -> list[str]:
     """Return the DRBD devices on which a volume lies. For an inactive one, only LVM's backup names them."""
     path = device_path(device)
     if number := _number_of(path):
-        disks = _disks_beneath(Path(by_number, number).resolve())
+        _, disks = _devices_beneath(Path(by_number, number).resolve())
         return sorted(f"/dev/{disk.name}" for disk in disks if disk.name.startswith("drbd"))
     mapped = re.fullmatch(r"/dev/mapper/((?:[^-/]|--)+)-[^-/][^/]*", path)
     named = re.fullmatch(r"/dev/([^/]+)/[^/]+", path)
@@ -63,8 +65,19 @@ def _number_of(path: str) -> str:
     return ""
 
 
-def _disks_beneath(top: Path) -> list[Path]:
-    """Return the lowest devices. The search ends at DRBD, whose nodes share one device on different disks."""
+def _part_of(device: Path) -> str:
+    """Return the partition or the mapped volume that a device is, or "" if it spans all that is beneath."""
+    mapped = _read(device / "dm/uuid") or _read(device / "dm/name")
+    # A multipath device is the same volume as each of its paths, and so are their partitions.
+    part = re.match(r"(?:part(\d+)-)?mpath-", mapped)
+    return (part[1] or "") if part else mapped or _read(device / "partition")
+
+
+def _devices_beneath(top: Path) -> tuple[list[Path], list[Path]]:
+    """Return all devices from the top down, and the lowest ones.
+
+    The search ends at DRBD, whose nodes share one device on different disks.
+    """
     devices = [top]
     disks = []
     for device in devices:  # the list grows by the lower devices
@@ -75,13 +88,13 @@ def _disks_beneath(top: Path) -> list[Path]:
             devices += lower
         else:
             disks.append(device)
-    return disks
+    return devices, disks
 
 
 def _wwid(disk: Path) -> str:
     """Return the world-wide id of an NVMe namespace or a SCSI disk, or ""."""
     wwid = (_read(disk / "wwid") or _read(disk / "device/wwid")).lower()
-    return wwid if _WWID.fullmatch(wwid) else ""
+    return wwid if _WWID.fullmatch(wwid) and not _AMBIGUOUS_WWID.search(wwid) else ""
 
 
 def _image_of(path: str, device: Path) -> str:

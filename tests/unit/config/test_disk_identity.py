@@ -211,6 +211,13 @@ SYSFS = {
     "drbd0": {"slaves": "nvme0n1"},
     "dm-2": {"dm/uuid": "LVM-onDrbd", "slaves": "drbd0"},
     "dm-3": {"dm/uuid": "LVM-onSan", "slaves": "sda/sda2"},
+    "nvme0n1/nvme0n1p1": {"partition": "1"},
+    "nvme0n1/nvme0n1p2": {"partition": "2"},
+    "md0": {"slaves": "sda/sda1 nvme0n1/nvme0n1p1"},
+    "md1": {"slaves": "sda/sda2 nvme0n1/nvme0n1p2"},
+    "md0/md0p2": {"partition": "2"},
+    "md1/md1p1": {"partition": "1"},
+    "md1/md1p2": {"partition": "2"},
 }
 
 
@@ -241,6 +248,22 @@ def test_paths_to_one_volume_have_one_identity(sysfs):
     without_wwid = [names for identity, names in found.items() if identity.disks[0].startswith(LOCAL)]
     assert without_wwid == [["sdc"], ["sdd"], ["drbd0"], ["dm-2"]]
     assert block_devices.identify("/dev/absent", sysfs) == DiskIdentity()
+
+
+@pytest.mark.parametrize(
+    "wwid",
+    [
+        "eui.5254000000000001",
+        "naa.5000000000000001",
+        "naa.6000c29d3c1a7be04f5a9e2b7c8d1f06",
+        "eui.7b5e2f9a41c8d036000c296e5a1b9c47",
+        "naa.600224803f1c9a7be04f5a9e2b7c8d1f",
+    ],
+)
+def test_wwid_that_separate_disks_can_have_proves_nothing(sysfs, tmp_path, wwid):
+    for disk in ("sdc", "sdd"):
+        (tmp_path / disk / "device/wwid").write_text(wwid)
+    assert not block_devices.identify("/dev/sdc", sysfs).is_same(block_devices.identify("/dev/sdd", sysfs))
 
 
 def test_drbd_is_found_beneath_an_active_and_an_inactive_volume(sysfs, tmp_path):
