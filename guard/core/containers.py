@@ -25,8 +25,12 @@ _START_VERBS: Final = ("run", "start", "up")
 _OTHER_VERBS: Final = ("exec", "logs", "events", "wait", "attach", "build", "pull", "rm", "stop", "system")
 """The subcommands that start no container, so that a later word `run` is only their argument."""
 
-_IN_CALLERS_CGROUP: Final = re.compile(r"(?:^| )--cgroups[= ](?:split|disabled)(?: |$)")
-"""With these options of podman-run(1), the container gets no cgroup elsewhere. Quadlet uses the first."""
+_CGROUP_MODE: Final = re.compile(r"(?:^| )--cgroups[= ](\S+)")
+_IN_CALLERS_CGROUP: Final = frozenset({"split", "disabled"})
+"""In these modes of podman-run(1), the container gets no cgroup elsewhere.
+
+Quadlet passes the first, but its `PodmanArgs=` can override that with a further option.
+"""
 _REMOTE_OPTIONS: Final = ("--remote", "-r", "--url", "--connection", "-c")
 
 _STOPS: Final = ("ExecStop", "ExecStopPost")
@@ -49,7 +53,8 @@ class Start(NamedTuple):
         """True if the container lives in the cgroup of the caller, and dies with it."""
         is_remote = any(word.partition("=")[0] in _REMOTE_OPTIONS for word in self.client)
         is_local_podman = basename(self.client[0]) == "podman" and not is_remote
-        return is_local_podman and _IN_CALLERS_CGROUP.search(" ".join(self.arguments)) is not None
+        modes = _CGROUP_MODE.findall(" ".join(self.arguments))
+        return is_local_podman and bool(modes) and _IN_CALLERS_CGROUP.issuperset(modes)
 
 
 def starts_in(command: Sequence[str]) -> Iterator[Start]:

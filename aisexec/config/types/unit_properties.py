@@ -36,9 +36,13 @@ def is_truncated(services: Sequence[str], output: str) -> bool:
 
 
 def parse_containers(services: Sequence[str], output: str) -> set[str]:
-    """Return those of the service units that have a container outside their cgroup."""
-    units = zip(services, parse_properties(output), strict=False)
-    return {name for name, properties in units if has_container(properties)}
+    """Return those of the service units for which a takeover waits only because they have a container."""
+    containers = set()
+    for name, properties in zip(services, parse_properties(output), strict=False):
+        others = {key: properties.get(key, "") for key in ("Type", "RemainAfterExit", "TriggeredBy")}
+        if has_container(properties) and not is_awaited(name, others):
+            containers.add(name)
+    return containers
 
 
 def parse_unit_types(services: Sequence[str], output: str) -> dict[str, bool]:

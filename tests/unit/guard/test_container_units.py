@@ -4,7 +4,12 @@ import pytest
 
 from aisexec.config.types.containers import unit_stop_advice
 from aisexec.config.types.unit_definition import UnitDefinition
-from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE, is_truncated, parse_unit_types
+from aisexec.config.types.unit_properties import (
+    SHOW_UNIT_TYPE,
+    is_truncated,
+    parse_containers,
+    parse_unit_types,
+)
 from aisexec_guard.core.unit_members import SHOW, abridge, find_members, shows_kinds
 from aisexec_guard.protocol import OUTPUT_MAX
 
@@ -34,6 +39,7 @@ AWAITED = {
     "generated with --new": shown("/usr/bin/podman run --cgroups=no-conmon -d nginx", [PODMAN_RM]),
     "quadlet for kube": shown("/usr/bin/podman kube play a", after_stop=["/usr/bin/podman kube down a"]),
     "remote": shown(QUADLET.replace("podman", "podman --remote"), [PODMAN_RM]),
+    "quadlet with overridden mode": shown(QUADLET.replace(" -d", " -d --cgroups enabled"), [PODMAN_RM]),
     "second stop": shown("/opt/up", ["/usr/bin/nerdctl stop web", "/bin/true"]),
     "shell with empty line": shown("/opt/up", ["/bin/sh -c sync\n\ndocker stop web"]),
     "scripts": shown("/opt/up", ["/opt/down"], requires="docker.service"),
@@ -77,6 +83,12 @@ def test_container_that_nothing_stops_is_found(start, line):
     container = UnitDefinition(shown(start, requires="docker.service")).unstopped_container
     assert f"add `{line}` to the unit" in unit_stop_advice(container, "web.service")
     assert parse_unit_types(["web"], shown(start)) == {"web": False}
+
+
+def test_previous_release_differs_only_for_units_that_nothing_else_makes_awaited():
+    oneshot = AWAITED["compose"].replace("Type=simple", "Type=oneshot")
+    output = abridge(f"{AWAITED['docker']}\n\n{oneshot}\n\n{KILLED['nginx']}")
+    assert parse_containers(["web", "stack", "nginx"], output) == {"web"}
 
 
 def test_guard_abridges_the_queries_of_both_the_guard_and_the_daemon():
