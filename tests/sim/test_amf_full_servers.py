@@ -52,6 +52,21 @@ def test_full_primary_keeps_running_while_its_replica_receives_new_writes():
         assert is_stopped_within(cluster, "node1", SILENCE_MAX + 20)
 
 
+def test_primary_keeps_running_if_it_has_become_full_since_the_last_query():
+    with databases() as cluster:
+        cluster.start_writer()
+        server, agents = cluster["node1"], cluster.world.node("node1").guard.software.agents
+        fail_checks(cluster, "node1", output="ocf-exit-reason:Failed to select from mysql.user")
+        failing = agents.act
+
+        def act(component, action, env):
+            server.query_error = "Too many connections" * (action == "monitor")
+            return failing(component, action, env)
+
+        agents.act = act
+        assert not is_stopped_within(cluster, "node1", 2 * SILENCE_MAX)
+
+
 @pytest.mark.parametrize(
     ("status", "output"), [(ocf.GENERIC_ERROR, "ERROR 1146: no such table"), (ocf.NOT_RUNNING, FULL)]
 )

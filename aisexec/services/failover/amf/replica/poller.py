@@ -170,9 +170,9 @@ class Poller:
             self.refresh()
 
     def asks_about(self, component: Component, check: Ran) -> bool:
-        """Begin a query and return True, if a check has just failed and the agent never says why."""
-        is_unexplained = check.status == ocf.GENERIC_ERROR and not check.timed_out and self.queried is REDIS
-        if not (is_unexplained and component.promotes) or check.number == self._asked_about:
+        """Begin a query and return True, if a check has just failed, because the agent may not say why."""
+        is_unexplained = check.status == ocf.GENERIC_ERROR and not check.timed_out
+        if not (is_unexplained and component.promotes and self.queried) or check.number == self._asked_about:
             return False
         self._asked_about = check.number
         self.refresh()
