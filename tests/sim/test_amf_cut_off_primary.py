@@ -268,3 +268,15 @@ def test_nothing_moves_beside_the_previous_release(agent, name):
         pull_cable(cluster)
         assert_stays(cluster, 15)
         assert "use move" in cluster.text(PROMOTE)
+
+
+def test_redis_stays_if_the_most_advanced_replica_has_lost_its_link_too():
+    with busy("redis", 3) as cluster:
+        cluster["node2"].link = Link.SILENT
+        cluster.run(1)
+        set_carrier(cluster, "node3", is_up=False)
+        pull_cable(cluster)
+        assert_stays(cluster, 15)
+        plug_in(cluster)
+        set_carrier(cluster, "node3", is_up=True)
+        assert_recovers(cluster)

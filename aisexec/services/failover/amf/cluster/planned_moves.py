@@ -25,6 +25,7 @@ from aisexec.services.failover.amf.messages import (
     Send,
     TargetLevel,
 )
+from aisexec.services.failover.amf.positions import REDIS
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.fitness import has_lost_link
@@ -233,5 +234,11 @@ def _could_fail_over(table: Table, primary: Unit, target: Unit) -> bool:
     replica = reported(table, target)
     if own is None or replica is None or not has_lost_link(table, primary) or has_lost_link(table, target):
         return False
-    # A MariaDB that has stopped waiting for its replicas may have acknowledged writes that they lack.
-    return replica.is_applying and (is_redis(primary) or (own.is_waiting and not is_outrun(table, target)))
+    if not is_redis(primary):
+        # A MariaDB that has stopped waiting for its replicas may have acknowledged writes that they lack.
+        return replica.is_applying and own.is_waiting and not is_outrun(table, target)
+    # Redis's election passes over a replica without a link, even if that has received more.
+    others = (table.cluster.units[one] for one in table.cluster.groups[primary.group].units)
+    unreachable = (reported(table, one) for one in others if one is not primary and has_lost_link(table, one))
+    has_less = any(REDIS.distance(replica.received, other.received) for other in unreachable if other)
+    return replica.is_applying and not has_less
