@@ -8,6 +8,7 @@ from typing import Final
 
 F_OFD_GETLK: Final[int]
 F_OFD_SETLK: Final[int]
+LOOP_GET_STATUS64: Final[int]
 MCL_CURRENT: Final[int]
 MCL_FUTURE: Final[int]
 MCL_ONFAULT: Final[int]

@@ -6,6 +6,7 @@ from cpython.exc cimport PyErr_SetFromErrno
 cdef extern from *:
     """
     #include <fcntl.h>
+    #include <linux/loop.h>
     #include <linux/types.h>
     #include <linux/watchdog.h>
     #include <sys/ioctl.h>
@@ -71,6 +72,7 @@ cdef extern from *:
     const unsigned long c_UMOUNT_NOFOLLOW "UMOUNT_NOFOLLOW"
     const unsigned long c_F_OFD_GETLK "F_OFD_GETLK"
     const unsigned long c_F_OFD_SETLK "F_OFD_SETLK"
+    const unsigned long c_LOOP_GET_STATUS64 "LOOP_GET_STATUS64"
     const unsigned long c_MCL_CURRENT "MCL_CURRENT"
     const unsigned long c_MCL_FUTURE "MCL_FUTURE"
     const unsigned long c_MCL_ONFAULT "MCL_ONFAULT"
@@ -91,6 +93,7 @@ cdef extern from *:
 
 F_OFD_GETLK = c_F_OFD_GETLK
 F_OFD_SETLK = c_F_OFD_SETLK
+LOOP_GET_STATUS64 = c_LOOP_GET_STATUS64
 MCL_CURRENT = c_MCL_CURRENT
 MCL_FUTURE = c_MCL_FUTURE
 MCL_ONFAULT = c_MCL_ONFAULT

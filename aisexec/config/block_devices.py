@@ -12,6 +12,7 @@ from typing import Final
 from aisexec.config.limits import FILE_SIZE_MAX
 from aisexec.config.types.disk_identity import LOCAL, DiskIdentity
 from aisexec.config.types.disks import device_path
+from aisexec_guard._linux import LOOP_GET_STATUS64
 
 BY_NUMBER: Final = "/sys/dev/block"
 LVM_BACKUPS: Final = "/etc/lvm/backup"
@@ -25,7 +26,6 @@ _WWID: Final = re.compile(r"(?:naa|eui|uuid)\.[0-9a-f-]*[1-9a-f][0-9a-f-]*")
 _AMBIGUOUS_WWID: Final = re.compile(r"eui\.5254000000|naa\.500000000000|000c29|naa\.60022480")
 """QEMU and USB adapters give many disks one id. A copied disk of VMware or Hyper-V can keep its id."""
 
-_LOOP_GET_STATUS64: Final = 0x4C05
 _LOOP_INFO_SIZE: Final = 232
 
 
@@ -105,7 +105,7 @@ def _image_of(path: str, device: Path) -> str:
     with suppress(OSError):
         if (device / "loop").exists():
             with open(path, "rb", buffering=0) as file:
-                info = fcntl.ioctl(file, _LOOP_GET_STATUS64, bytes(_LOOP_INFO_SIZE))
+                info = fcntl.ioctl(file, LOOP_GET_STATUS64, bytes(_LOOP_INFO_SIZE))
             file_system, inode, _, offset = struct.unpack_from("=4Q", info)
             return f"{file_system}/{inode}+{offset}"
     return ""

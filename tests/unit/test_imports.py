@@ -152,6 +152,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.services.fencing.fence_agents",
         "aisexec.services.fencing.fence_topology",
         *UNIT_DEFINITION,
+        "aisexec_guard._linux",
         "aisexec_guard.kernel.addresses",
         "aisexec_guard.kernel.accounts",
         "aisexec_guard.kernel.netlink",
