@@ -1,8 +1,10 @@
 """Histories of key-value calls that each violate a guarantee, with the checker that must reject each."""
 
+from dataclasses import replace
+
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Entry, Error, Event, Failure, Found
-from aisexec_tools.sim.services.kv import growing, kept, leases, linearizable, serving, watches
+from aisexec_tools.sim.services.kv import growing, kept, leases, linearizable, serving, ttl, watches
 from aisexec_tools.sim.services.kv.calls import Call, Received
 
 FIRST, SECOND = Entry(b"k", b"1", 2, 2, 1, 0), Entry(b"k", b"2", 2, 3, 2, 0)
@@ -42,8 +44,8 @@ def swap(at, succeeded):
     return call(at, request, 3, kv.Branch(succeeded, (Found(3, 0),) * succeeded))
 
 
-def renew(at, ttl=5, revision=2):
-    return call(at, kv.Renew(7), revision, kv.Lease(7, ttl, ttl))
+def renew(at, seconds=5, revision=2):
+    return call(at, kv.Renew(7), revision, kv.Lease(7, seconds, seconds))
 
 
 ONE, TWO = [put(1, FIRST)], [put(1, FIRST), put(2, SECOND)]
@@ -80,6 +82,10 @@ BAD = {
     "lease ends early": (leases, [*HELD, renew(3, 0)]),
     "lease returns": (leases, [*HELD, renew(6, 0, 3), renew(7, 5, 3)]),
     "lease never ends": (leases, [*HELD, get(30, 2, LEASED)]),
+    "lease outlives its key": (
+        ttl,
+        [replace(put(1, LEASED), ttl=5), put(2, SECOND), call(3, kv.ListLeases(), 3, kv.Leases((7,)))],
+    ),
     "gap": (watches, [*LATE, watch([SECOND])]),
     "gap before progress": (watches, [*LATE, watch([FIRST]), status(9, 3)]),
     "repeat": (watches, [*LATE, watch([FIRST], [FIRST])]),
