@@ -7,6 +7,7 @@ import pytest
 from aisexec.icmap import text
 from aisexec.services.data.kv import catch_up
 from aisexec.services.data.kv.engine import KeyValue
+from aisexec.services.data.kv.key_timers import Times
 from aisexec.services.durable.engine import Durable
 from aisexec_ipc import kv
 from aisexec_ipc.state_keys import AWAITED_KEY, COPYING, FORCE_RESUME_KEY, LOADING
@@ -69,9 +70,10 @@ def test_copy_slows_down_the_calls_that_a_receiver_would_have_to_keep(monkeypatc
     steps = "2 slow-data 1 0.02\n3 lose 3\n3.1 start 3\n"
     work = "".join(client(4 + tenth / 10, 2, "put a 2000") for tenth in range(15))
     simulation = simulate(THREE + FILLED + steps + work + "heal 15\n")
-    kept = sample(simulation, 5.5, lambda: len(store_of(simulation, 3)._catch_up._kept))
+    kept = sample(simulation, 5.5, lambda: [type(one[0]) for one in store_of(simulation, 3)._catch_up._kept])
     calls = checked(simulation)
-    assert 3 < kept[0] < 12
+    assert kept[0].count(Times) == 1
+    assert 3 < len([kind for kind in kept[0] if kind is not Times]) < 12
     assert not [call for call in calls if call.error]
 
 
