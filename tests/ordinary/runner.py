@@ -26,11 +26,11 @@ CALM = 1.5
 CUT = 13.0
 """The length of a cut in seconds. It outlasts the lease and the shortened timeout of a connection."""
 
-PATIENCE = 18.0
+SETTLE_TIMEOUT = 18.0
 """A program that makes no progress for this many seconds is judged as it is. The shortened wait of a job in
 its third delivery is 16 s."""
 
-BURST_PATIENCE = 3.0
+BURST_TIMEOUT = 3.0
 """The next timed burst begins when the earlier programs have made no progress for this many seconds."""
 
 SETTLING_MAX = 90.0
@@ -90,9 +90,9 @@ class Run:
                 self._wait_ready([nodeid], launchers)
         self._wait_ready(NODES, launchers)
         SCENARIOS[self.scenario](self)
-        self.settle(self.names, PATIENCE)
+        self.settle(self.names, SETTLE_TIMEOUT)
         time.sleep(CALM)  # A needless repetition comes after the last result.
-        self.settle(self.names, PATIENCE)
+        self.settle(self.names, SETTLE_TIMEOUT)
         for launcher in launchers:
             launcher.terminate()
         for launcher in launchers:
@@ -203,7 +203,7 @@ def burst(run):
     for names in (others, *([name] for name in timed)):
         run.go(names)
         run.stop(names)
-        run.settle(names, BURST_PATIENCE)
+        run.settle(names, BURST_TIMEOUT)
 
 
 def dependency(run):

@@ -79,9 +79,9 @@ class _Mounter(NamedTuple):
 
 
 def moving_disks(cluster: Cluster, nodeid: int) -> Iterator[tuple[Unit, Component, tuple[str, ...]]]:
-    """Yield each step that mounts a disk on a node, with its mount unit, its device and its rivals.
+    """Yield each step that mounts a disk on a node, with its mount unit, its device and the other disks.
 
-    A rival is three words: a service that can run elsewhere meanwhile, and its mount unit and device.
+    Each other disk is three words: a service that can run elsewhere meanwhile, its mount unit and its device.
     """
     mounters: list[_Mounter] = []
     for unit in (unit for unit in cluster.units if unit.nodeid == nodeid):
@@ -90,15 +90,15 @@ def moving_disks(cluster: Cluster, nodeid: int) -> Iterator[tuple[Unit, Componen
             if not step.standby and (disk := disk_of(step)) and len(mounters) < COMPARED_MAX:
                 mounters.append(_Mounter(unit, step, disk, device_of(step), leaders_of(cluster, group)))
     for own in mounters:
-        rivals: list[str] = []
+        others: list[str] = []
         for other in mounters:
             group = cluster.groups[other.unit.group]
             can_move = len(group.units) > 1 or len(cluster.groups[own.unit.group].units) > 1
             # disk_users.py finds the equal names.
             if can_move and own.leaders.isdisjoint(other.leaders) and own.name != other.name:
-                rivals += group.label, *other.disk
-        if rivals:
-            yield own.unit, own.step, (*own.disk, *rivals)
+                others += group.label, *other.disk
+        if others:
+            yield own.unit, own.step, (*own.disk, *others)
 
 
 def compare_disks(

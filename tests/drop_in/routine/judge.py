@@ -12,7 +12,7 @@ from tests.harness.wait import wait_until
 PAUSE_MAX = 25.0 + 15.0
 """The guarantees' seconds until a service is back, and an allowance for the fence, stops and starts."""
 
-PATIENCE = 12.0
+ADVICE_DELAY = 12.0
 """The seconds for which the status must give the same advice before the judge follows it."""
 
 RECOVERY_MAX = 120.0
@@ -136,7 +136,7 @@ class Judge:
                 return True
             if (steps := self._first_alternative()) != advice:
                 advice, since = steps, time.monotonic()
-            elif time.monotonic() - since > PATIENCE:
+            elif time.monotonic() - since > ADVICE_DELAY:
                 print(f"The judge follows this advice:\n{self._database.aisctl('status')[1]}")
                 for step in steps:
                     self._take(step)

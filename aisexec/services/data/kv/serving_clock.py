@@ -12,7 +12,7 @@ TICK: Final = 0.1
 HOLD_DEFAULT: Final = 560
 """The milliseconds for which an idle ring holds its token under the default timeouts."""
 ROTATION_MAX: Final = 0.2
-"""If a rotation takes longer than these seconds beyond that, the ring has stood still."""
+"""If a rotation takes longer than these seconds beyond that, the ring has stalled."""
 
 
 class ServingClock:
@@ -73,7 +73,7 @@ class ServingClock:
         step = self._context.rotation_began_at - self._counted_until
         if step > 0:
             self._counted_until += step
-            # The ring has stood still in a longer step. That still counts a little, in case all are so long.
+            # The ring has stalled in a longer step. That still counts a little, in case all are so long.
             self.counted += step if step <= self._step_max else TICK
 
     def upper_bound(self) -> float:
