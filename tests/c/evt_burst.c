@@ -42,23 +42,30 @@ static void publish(SaEvtChannelHandleT channel, long count)
 		NEED(saEvtEventPublish(event, data, sizeof data, &id));
 }
 
+static void receive(SaEvtHandleT handle, long count)
+{
+	struct pollfd readable = {.events = POLLIN};
+	SaSelectionObjectT descriptor;
+
+	NEED(saEvtSelectionObjectGet(handle, &descriptor));
+	readable.fd = (int)descriptor;
+	received = 0;
+	while (received < count && !lost && poll(&readable, 1, -1) > 0)
+		NEED(saEvtDispatch(handle, SA_DISPATCH_ALL));
+}
+
 static void subscribe(SaEvtHandleT handle, SaEvtChannelHandleT channel, long count)
 {
 	SaEvtEventFilterT everything = {SA_EVT_PASS_ALL_FILTER, {0, 0, NULL}};
 	SaEvtEventFilterArrayT filters = {1, &everything};
-	struct pollfd readable = {.events = POLLIN};
-	SaSelectionObjectT descriptor;
 
 	NEED(saEvtEventSubscribe(channel, &filters, 1));
+	/* The subscription is in effect once an event of its own has come back. */
 	publish(channel, 1);
-	NEED(saEvtDispatch(handle, SA_DISPATCH_ONE));
-	received = 0;
+	receive(handle, 1);
 	printf("ready\n");
 	fflush(stdout);
-	NEED(saEvtSelectionObjectGet(handle, &descriptor));
-	readable.fd = (int)descriptor;
-	while (received < count && !lost && poll(&readable, 1, -1) > 0)
-		NEED(saEvtDispatch(handle, SA_DISPATCH_ALL));
+	receive(handle, count);
 	printf(lost ? "lost\n" : "%ld\n", received);
 }
 
