@@ -9,9 +9,9 @@ from typing import Final
 from aisexec import icmap
 from aisexec.services.base.service import Client, Context
 from aisexec.services.base.timers import Alarm
+from aisexec.services.failover.amf.admin.catch_up import LevelTargets
 from aisexec.services.failover.amf.admin.dlm_fencing import DlmFencing
 from aisexec.services.failover.amf.admin.history import Listing, record_command
-from aisexec.services.failover.amf.admin.level_targets import LevelTargets
 from aisexec.services.failover.amf.admin.operations import (
     Verdict,
     confirms_setting,

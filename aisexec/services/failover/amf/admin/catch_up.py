@@ -12,8 +12,7 @@ from typing import Final
 from aisexec.config.types.cluster import Unit
 from aisexec.services.failover.amf.admin.operations import validate
 from aisexec.services.failover.amf.admin.planned_moves import accept_outage, locked_primaries
-from aisexec.services.failover.amf.cluster.catch_up import CatchUp, Progress
-from aisexec.services.failover.amf.cluster.planned_moves import PlannedMoves
+from aisexec.services.failover.amf.cluster.planned_moves import CatchUp, PlannedMoves, Progress
 from aisexec.services.failover.amf.health.following import replica_cause
 from aisexec.services.failover.amf.health.replicas import (
     UNTOLD,
