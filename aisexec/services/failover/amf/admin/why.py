@@ -9,15 +9,19 @@ from collections.abc import Iterator
 
 from aisexec.config.types.cluster import Group, Instance, Unit
 from aisexec.services.failover.amf.admin.status import current_note
-from aisexec.services.failover.amf.admin.why_placed import why_placed
 from aisexec.services.failover.amf.admin.why_replicas import data_note, why_not_promoted
-from aisexec.services.failover.amf.admin.why_unfit import why_unfit
 from aisexec.services.failover.amf.health.following import following_problem
+from aisexec.services.failover.amf.health.ignored_rules import ignored_rules
 from aisexec.services.failover.amf.health.replicas import is_standby
+from aisexec.services.failover.amf.health.service_facts import see_why
+from aisexec.services.failover.amf.health.service_stopped import switch_on
+from aisexec.services.failover.amf.health.targets import clear_unit, repair_shortfall
+from aisexec.services.failover.amf.messages import FIT, Shortfall
 from aisexec.services.failover.amf.names import EntityRef, in_words, units_of
 from aisexec.services.failover.amf.table.failures import start_failure
-from aisexec.services.failover.amf.table.fitness import shortfalls
-from aisexec.services.failover.amf.table.records import Phase
+from aisexec.services.failover.amf.table.fitness import assess, shortfalls
+from aisexec.services.failover.amf.table.preferences import follower_problems, has_preferences, merit
+from aisexec.services.failover.amf.table.records import ACTIVE, Failback, Phase
 from aisexec.services.failover.amf.table.role_checks import leader_problem, takeover_doubt
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Presence
@@ -163,3 +167,66 @@ def _describe_unit(table: Table, unit: Unit, now: int, instance: Instance | None
 def _ago(nanoseconds: int) -> str:
     seconds = max(0, round(nanoseconds / 1e9))
     return f"{seconds} s ago" if seconds < 120 else f"{seconds // 60} min ago"
+
+
+def why_unfit(table: Table, instance: Instance) -> Iterator[str]:
+    """Yield lines that explain how the fitness of nodes affects a service, with the operator's next step."""
+    units = [table.cluster.units[number] for number in table.cluster.groups[instance.group].units]
+    units = [unit for unit in units if unit.nodeid in table.present]
+    for unit in units:
+        reason = next(shortfalls(table, unit), "")
+        if reason and unit.number in table.actives(instance.number) and not assess(table, unit).is_untested:
+            is_decided = all(assess(table, one).is_current for one in units)
+            until = "because no other node is fitter" if is_decided else "while the nodes check again"
+            if table.is_in_maintenance(unit.nodeid):
+                until = "during maintenance"
+            yield f"It stays on {unit.label} {until}, although: {reason}"
+    for shortfall in (Shortfall.CHECK, Shortfall.REQUIRED_CHECK, Shortfall.LINK, Shortfall.NOT_INSTALLED):
+        names = [unit.label for unit in units if table.fitness.get(unit.number, FIT).shortfall is shortfall]
+        if names:
+            yield f"{repair_shortfall(shortfall, *names).text} The cluster notices the repair by itself."
+
+
+def why_placed(table: Table, group: Group) -> Iterator[str]:
+    """Yield the reasons why a service does or does not move by itself, with the operator's next step."""
+    if not group.enabled:
+        yield f"It is disabled. {switch_on(table, group, group.label, 'to start it').text}"
+        return
+    units = [table.cluster.units[number] for number in group.units]
+    for unit in units:
+        state = table.units[unit.number]
+        if state.has_failed and not _is_planned(table, unit):
+            yield f"It has failed on {unit.label} and avoids that node. {clear_unit(table, unit).text}"
+        if state.failback is not Failback.NONE:
+            yield f"It fails back to {unit.label} once that node has been usable for {group.failback:g} s."
+    if group.optional:
+        yield "It is optional: if it cannot run, the services that it runs with stay where they are."
+    yield from ignored_rules(table, [group])
+    if has_preferences(table, group):
+        for unit in units:
+            yield from _why_unit(table, group, unit)
+
+
+def _is_planned(table: Table, unit: Unit) -> bool:
+    instances = table.cluster.groups[unit.group].instances
+    return any(table.plan[instance].get(unit.number) is ACTIVE for instance in instances)
+
+
+def _why_unit(table: Table, group: Group, unit: Unit) -> Iterator[str]:
+    is_planned = _is_planned(table, unit)
+    if not (is_planned or table.is_in_service(unit)):
+        return
+    for follower, problem in follower_problems(table, unit):
+        if problem and (table.pulling(group.number) or not is_planned):
+            effect = "No usable node is better" if is_planned else f"It avoids {unit.label}"
+            what = f"{follower.label} runs with it and cannot run on {unit.label} ({problem})"
+            yield f"{what}. {effect}; {see_why(follower.label).clause}"
+    names = ", ".join(table.cluster.groups[one].label for one in sorted(merit(table, unit).obstructs))
+    is_chosen = table.units[unit.number].is_chosen
+    if names and not is_planned:
+        yield f"It avoids {unit.label}, to stay apart from {names}."
+    elif names and not is_chosen:
+        yield f"It should stay apart from {names}, but no other node is better than {unit.label}."
+    if is_chosen and (names or (group.failback is not None and unit.number != group.units[0])):
+        text = f"An operator has moved it to {unit.label}, which overrules failback and prefer_apart"
+        yield f"{text}. A move to another node undoes that."
