@@ -3,7 +3,7 @@
 import pytest
 
 from aisexec.config.types.cluster import META
-from aisexec.services.failover.amf.cluster.replica_lag import LAG_MAX
+from aisexec.services.failover.amf.cluster.keeping_up import LAG_MAX
 from aisexec.services.failover.amf.limits import FOLLOW_TIME, MOVE_WAIT_MAX
 from aisexec.services.failover.amf.replica.own_attributes import OwnView
 from aisexec.services.failover.amf.runner.replica_notifications import Follower

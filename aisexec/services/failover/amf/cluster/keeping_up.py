@@ -14,11 +14,16 @@ says that its replica lacks writes.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Set
+from functools import partial
+from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.base.service import Context
+from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.messages import PositionReport
 from aisexec.services.failover.amf.positions import Database, Order, ServerState
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.fitness import has_lost_link
 from aisexec.services.failover.amf.table.positions import follows, is_outrun, primary_of, reported
 from aisexec.services.failover.amf.table.state import Table
@@ -26,6 +31,9 @@ from aisexec_ipc.structure import NamedTuple
 
 Report = PositionReport | None
 Reports = Mapping[int, Report]
+
+LAG_MAX: Final = 5.0
+"""The seconds after which such a replica is stale. They outlast a restart of its daemon."""
 
 
 class _Goal(NamedTuple):
@@ -154,3 +162,67 @@ def _following_run(table: Table, unit: Unit) -> str | None:
     if state is None or not follows(table, unit) or table.positions[unit.number].is_behind:
         return None
     return state.run
+
+
+class SilentPrimary:
+    """Decides which replicas are stale while the local primary runs, but its queries fail.
+
+    A crash also fails the queries and cuts the links. So the verdict needs a check of the primary that has
+    passed after a replica's limit had expired.
+
+    Watches the current replicas of one local unit.
+    """
+
+    def __init__(self, unit: LocalUnit) -> None:
+        self._unit = unit
+        self.suspects: dict[int, float] = {}
+        """The nodes whose own reports show that they do not follow the silent primary, and since when."""
+
+    def update(self, table: Table, group: Group, now: float) -> None:
+        """Take in the latest reports."""
+        unit = self._unit
+        before, self.suspects = self.suspects, {}
+        is_primary = unit.is_own_primary and primary_of(table, group) is unit.config
+        if not is_primary or unit.position.state is not None:
+            return
+        others = table.replica_record(group).current - {unit.config.nodeid}
+        for other in (table.cluster.units[number] for number in group.units):
+            if other.nodeid not in others or reported(table, other) is None:
+                continue
+            if not follows(table, other) or table.positions[other.number].is_behind:
+                self.suspects[other.nodeid] = before.get(other.nodeid, now)
+
+    def fallen_behind(self, limit: float) -> set[int]:
+        """Return the nodes that have not followed for `limit` seconds, after which the primary still ran."""
+        replica = self._unit.replica
+        ran_at = None if replica is None else self._unit.checks.passed_at.get(replica.name)
+        if ran_at is None:
+            return set()
+        return {nodeid for nodeid, since in self.suspects.items() if since + limit <= ran_at}
+
+
+class LagTimers:
+    """Times for how long a local primary has run without the replicas that its record lists as current.
+
+    Has a timer for each record and missing replica, and calls `on_expiry` when one expires.
+    """
+
+    def __init__(self, context: Context, on_expiry: Callable[[], None]) -> None:
+        self._context = context
+        self._on_expiry = on_expiry
+        self._timers: dict[str, dict[int, Alarm | None]] = {}
+        """The timers by the record's name and the node. An expired timer is None."""
+
+    def overdue(self, record: str, missing: Set[int]) -> set[int]:
+        """Note which replicas of a record are missing now, and return those that have been for LAG_MAX."""
+        timers = self._timers.setdefault(record, {})
+        for nodeid in timers.keys() - missing:
+            if (timer := timers.pop(nodeid)) is not None:
+                timer.cancel()
+        for nodeid in sorted(missing - timers.keys()):
+            timers[nodeid] = self._context.call_later(LAG_MAX, partial(self._expire, record, nodeid))
+        return {nodeid for nodeid, timer in timers.items() if timer is None}
+
+    def _expire(self, record: str, nodeid: int) -> None:
+        self._timers[record][nodeid] = None
+        self._on_expiry()

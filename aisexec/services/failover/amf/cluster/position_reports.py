@@ -8,8 +8,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.base.timers import Alarm
-from aisexec.services.failover.amf.cluster.keeping_up import KeepingUp
-from aisexec.services.failover.amf.cluster.silent_primary import SilentPrimary
+from aisexec.services.failover.amf.cluster.keeping_up import KeepingUp, SilentPrimary
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.messages import PositionReport
 from aisexec.services.failover.amf.positions import MARIADB, Database, ServerState

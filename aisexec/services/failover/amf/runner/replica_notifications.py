@@ -50,8 +50,7 @@ from aisexec.services.failover.amf.positions import mariadb
 from aisexec.services.failover.amf.replica.own_attributes import END_OF_PRIMARY
 from aisexec.services.failover.amf.replica.poller import ANSWER_TIME
 from aisexec.services.failover.amf.runner.action_results import without_secrets
-from aisexec.services.failover.amf.runner.replica_backlog import ExtraQueries
-from aisexec.services.failover.amf.runner.replica_failed_checks import FailedChecks
+from aisexec.services.failover.amf.runner.replica_backlog import ExtraQueries, FailedChecks
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.failover.amf.table.last_position import has_applied_all
 from aisexec.services.failover.amf.table.positions import uses_positions
