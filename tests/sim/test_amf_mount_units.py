@@ -2,7 +2,7 @@
 
 import pytest
 
-from aisexec.services.failover.amf.cluster.disk_record import DISKS_FILE
+from aisexec.services.failover.amf.cluster.disks import DISKS_FILE
 from aisexec.services.failover.amf.limits import PROBE_INTERVAL
 from aisexec_ipc.status.health import Health
 from tests.harness.failover import NAMES, Failover

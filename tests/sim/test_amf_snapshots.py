@@ -3,7 +3,7 @@
 import pytest
 
 from aisexec.icmap import text
-from aisexec.services.failover.amf.cluster.pause_recovery import PauseRecovery
+from aisexec.services.failover.amf.cluster.service_lease import PauseRecovery
 from aisexec_tools.sim.cluster.history import Notified, Violation
 from aisexec_tools.sim.services.amf import one_active
 from tests.harness.failover import Failover
