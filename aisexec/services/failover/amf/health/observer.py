@@ -22,11 +22,15 @@ from aisexec.services.failover.amf.health.agent_attributes import AgentAttribute
 from aisexec.services.failover.amf.health.following import unknown_lags
 from aisexec.services.failover.amf.health.ignored_rules import ignored_rules
 from aisexec.services.failover.amf.health.nodes import node_health
-from aisexec.services.failover.amf.health.notices import notice_problems, notice_warnings
 from aisexec.services.failover.amf.health.pending import pending_work
-from aisexec.services.failover.amf.health.problems import problems, stuck_members
+from aisexec.services.failover.amf.health.problems import (
+    disk_problems,
+    notice_problems,
+    notice_warnings,
+    problems,
+    stuck_members,
+)
 from aisexec.services.failover.amf.health.stall import stall_notices
-from aisexec.services.failover.amf.health.state_disks import disk_problems
 from aisexec.services.failover.amf.health.state_times import StateTimes
 from aisexec.services.failover.amf.health.view import Absence, Here, View
 from aisexec.services.failover.amf.health.waits import removed_in_maintenance

@@ -1,16 +1,17 @@
-"""What the cluster waits for, whether or not it has services."""
+"""The problems of the cluster as a whole: what it waits for, its notices and its state directories."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
+from aisexec.services.disk.faults import Fault
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.messages import TroubleCause
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.status.advice import NAMED_MAX, WAIT, Act, Advice, Obstacle, act
-from aisexec_ipc.status.health import LOCKS_WAIT, Problem
+from aisexec_ipc.status.health import LOCKS_WAIT, Notice, Problem
 
 
 def problems(view: View, ledger: Ledger) -> Iterator[Problem]:
@@ -68,3 +69,37 @@ def stuck_members(status: NodeStatus, ledger: Ledger) -> dict[int, Obstacle]:
 
 def _waits(summary: str, effect: str, obstacle: Obstacle) -> Problem:
     return Problem(summary, f"{effect} waiting for {obstacle.what}.", advice=obstacle.advice)
+
+
+def notice_problems(notices: Iterable[Notice]) -> Iterator[Problem]:
+    """Yield a problem for each notice that degrades the cluster."""
+    for notice in notices:
+        if notice.kind.degrades:
+            words = notice.kind.replace("_", " ")
+            yield Problem(
+                f"{notice.node}: {words}" if notice.node else words, notice.reason, advice=notice.advice
+            )
+
+
+def notice_warnings(notices: Iterable[Notice]) -> Iterator[str]:
+    """Yield a warning for each other notice."""
+    for notice in notices:
+        if not notice.kind.degrades:
+            label = "Next step (can lose data)" if notice.may_lose_data else "Next step"
+            yield f"{notice.reason} {label}: {notice.next_step}"
+
+
+def disk_problems(faults: Mapping[int, Fault], names: Mapping[int, str]) -> Iterator[Problem]:
+    """Yield a problem for each member that cannot write to its state directory.
+
+    Each node makes a test write every 10 s, so even an idle node reports a full disk within about 11 s, and a
+    hanging one within about 21 s.
+
+    A bad disk can block a promotion for two reasons. A node must store its promotion before its replica
+    accepts writes, and a primary's node must store that a returned replica is current again.
+    """
+    for nodeid in sorted(faults.keys() & names.keys()):
+        fault = faults[nodeid]
+        name = names[nodeid]
+        reason = f"{name} cannot write to {fault.text}."
+        yield Problem(f"{name}: disk {fault.kind.name.lower()}", reason, advice=fault.advice(name))
