@@ -96,7 +96,7 @@ class DiskRecord(NamedTuple):
 class DiskFile:
     """The file in which a node keeps what it knows about exclusive disks beyond its current amf.conf.
 
-    Reads the file when the daemon starts, and writes it after each change.
+    It is read when the daemon starts, and written after each change.
     """
 
     def __init__(self, context: Context) -> None:

@@ -4,7 +4,7 @@ Each verdict needs a new answer of the writable primary. So the loss of a primar
 although its last reported position may include writes that no replica will ever get.
 
 A link that is down is no verdict, because post-demote cuts all links. It only degrades the service.
-silent_primary.py has the exception, which is a primary whose queries fail.
+`SilentPrimary` has the exception, which is a primary whose queries fail.
 
 Each node queries its server every 2 seconds. A semi-synchronous replica is stale at once if it lacks writes
 after its own restart, or after the primary has stopped waiting for it. A backlog or a failed query alone
@@ -165,12 +165,10 @@ def _following_run(table: Table, unit: Unit) -> str | None:
 
 
 class SilentPrimary:
-    """Decides which replicas are stale while the local primary runs, but its queries fail.
+    """Decides which current replicas are stale while one local primary runs, but its queries fail.
 
     A crash also fails the queries and cuts the links. So the verdict needs a check of the primary that has
     passed after a replica's limit had expired.
-
-    Watches the current replicas of one local unit.
     """
 
     def __init__(self, unit: LocalUnit) -> None:
@@ -204,7 +202,7 @@ class SilentPrimary:
 class LagTimers:
     """Times for how long a local primary has run without the replicas that its record lists as current.
 
-    Has a timer for each record and missing replica, and calls `on_expiry` when one expires.
+    It has a timer for each record and missing replica, and calls `on_expiry` when one expires.
     """
 
     def __init__(self, context: Context, on_expiry: Callable[[], None]) -> None:

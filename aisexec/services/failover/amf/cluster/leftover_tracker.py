@@ -56,7 +56,7 @@ class _Step(NamedTuple):
 class ConfiguredUses:
     """An index of the resources that the services of one amf.conf use.
 
-    The uses of one amf.conf. A `Use` is a service's name with the key of a resource, such as a disk.
+    A `Use` is a service's name with the key of a resource, such as a disk.
     """
 
     def __init__(self, cluster: Cluster, previous: ConfiguredUses | None = None) -> None:

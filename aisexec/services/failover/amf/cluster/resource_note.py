@@ -115,7 +115,7 @@ class Replacements:
     A program, a unit and an agent can all run the same server, and their keys do not show that. The node that
     still has the old step therefore reports it once more for each such service, under `replacement_key`.
 
-    The edits that still matter on this node. The fields are stored as JSON for the next daemon.
+    The fields hold the edits that still matter on this node, and are stored as JSON for the next daemon.
     """
 
     steps: dict[str, list[int]] = field(default_factory=dict)

@@ -126,7 +126,7 @@ class ServiceLease:
     def _may_wait_after_pause(self) -> bool:
         """True if the services may wait for a new lease after a pause of the machine has let it expire.
 
-        The guard keeps them frozen during the wait (see pause_recovery.py). A node with a watchdog never
+        The guard keeps them frozen during the wait (see `PauseRecovery`). A node with a watchdog never
         waits: the watchdog resets a node whose services outlast the lease, and the other nodes rely on that
         reset to take over without fencing. An idle node allows the wait too, because the guard learns this
         only with a lease, which it gets before the first service starts.
@@ -274,7 +274,7 @@ class PauseRecovery:
     Until that is decided, the guard keeps the services frozen, unless it has already stopped them. See
     "Pauses" in docs/internals/amf.md.
 
-    Tries to renew the lease after a pause. The attempt lasts for at most one lease period.
+    It tries to renew the lease. The attempt lasts for at most one lease period.
 
     Calls `on_failed` if the services must stop.
     """

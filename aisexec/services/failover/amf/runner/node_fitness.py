@@ -279,7 +279,7 @@ class FormerLeaders:
 
     Such a node counts as a target only once its check has passed again. <!-- promise: amf-former-leader -->
 
-    The services that this node has led, and whose takeover check has not passed since.
+    It keeps the services that this node has led, and whose takeover check has not passed since.
 
     The probe's verdict stays, because the same check may rank the node for another service, whose reports
     must not wait. Services are identified by their names, which outlast a reload.
