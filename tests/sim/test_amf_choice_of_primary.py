@@ -4,7 +4,7 @@ from math import inf
 
 import pytest
 
-from aisexec.services.failover.amf.table.stored_positions import stale_position
+from aisexec.services.failover.amf.table.positions import stale_position
 from aisexec_ipc.layouts.amf import AttributeOperation
 from aisexec_ipc.status.advice import Act
 from aisexec_tools.sim.cluster.attribute_commands import AttributeCommands, Request

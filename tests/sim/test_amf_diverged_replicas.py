@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from aisexec.services.failover.amf.table.stored_positions import stale_key
+from aisexec.services.failover.amf.table.positions import stale_key
 from aisexec_ipc.status.advice import Fact
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.database import Link

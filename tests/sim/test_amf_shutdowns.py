@@ -5,7 +5,7 @@ from itertools import pairwise
 import pytest
 
 from aisexec.exit_limits import PROGRAMS_END_TIMEOUT
-from aisexec.services.failover.amf.cluster.exit import successors
+from aisexec.services.failover.amf.cluster.exit import waits
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.agents import is_agent_action
@@ -183,7 +183,7 @@ def test_shutdown_waits_for_a_promotion_and_then_for_the_demotion():
 
 @pytest.mark.parametrize("ending", ["timeout", "shutdown"])
 def test_shutdown_of_a_primary_does_not_wait_for_ever_for_a_successor(monkeypatch, ending):
-    monkeypatch.setattr(successors, "SUCCESSOR_WAIT_MAX", 8)
+    monkeypatch.setattr(waits, "SUCCESSOR_WAIT_MAX", 8)
     cluster, primary, replica = with_starting_replica()
     cluster.node(primary).leave()
     cluster.pass_time(3)

@@ -236,7 +236,7 @@ class DiskClaim(NamedTuple):
 
 
 class DiskClaims(NamedTuple):
-    """All claims of the sender (see cluster/disk_claims.py). The message does not change the table."""
+    """All claims of the sender (see cluster/disks.py). The message does not change the table."""
 
     ring: int
     claims: tuple[DiskClaim, ...]

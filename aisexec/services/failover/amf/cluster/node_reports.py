@@ -25,20 +25,22 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from aisexec.services.base.timers import Alarm
-from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
 from aisexec.services.failover.amf.cluster.exit.handover import Handover
 from aisexec.services.failover.amf.cluster.leftover_reports import LeftoverReports
 from aisexec.services.failover.amf.cluster.maintenance import Maintenance
 from aisexec.services.failover.amf.cluster.readoption import Readoption
 from aisexec.services.failover.amf.cluster.status import LifecycleEvent, NodeStatus
+from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import (
+    MismatchIdle,
     NodeIdle,
     NodeLeaving,
     NodeRunning,
     ReloadApplied,
     RunningUnit,
 )
+from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.runner.inventory import Origin, State
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.events import RESTARTED
@@ -227,3 +229,32 @@ class NodeReports:
         if isinstance(message, NodeLeaving):
             self._left_in_ring = message.ring
             self._status.advance(LifecycleEvent.LEAVE_DELIVERED)
+
+
+class ConfigMismatch:
+    """Handles a member whose amf.conf differs from the agreed one, on that node as well as on the others.
+
+    The other nodes treat such a mismatched member as lost. The member stops its services and sends
+    `MismatchIdle`, and the other nodes then take those services over. The member ignores the other nodes'
+    messages and so cannot keep its table up to date. It discards the table, as if it had restarted.
+
+    The agreed amf.conf is the most recent one, whether a node returns, partitions merge or the whole cluster
+    starts. A new cluster uses the file that most nodes have, and the lowest node id decides a tie. Nodes send
+    definitions to each other only if their traffic has been authenticated since the daemon started.
+    """
+
+    def __init__(self, status: NodeStatus, reports: Reports, takeover: Takeover) -> None:
+        self._status = status
+        self._reports = reports
+        self._takeover = takeover
+
+    def send_idle(self) -> None:
+        """Report that this mismatched node runs nothing."""
+        self._reports.send(MismatchIdle, MismatchIdle(self._status.ring_seq))
+
+    def on_idle(self, nodeid: int, message: MismatchIdle) -> bool:
+        """Release the services of a mismatched node. Return False if the message is stale."""
+        if message.ring != self._status.ring_seq or nodeid not in self._status.table.mismatched:
+            return False
+        self._takeover.idle.add(nodeid)
+        return True

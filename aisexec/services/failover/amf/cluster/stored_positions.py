@@ -1,4 +1,4 @@
-"""Writes the attributes of table/stored_positions.py. None of them changes with each query."""
+"""Writes the attributes of table/positions.py. None of them changes with each query."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.elections import compare
-from aisexec.services.failover.amf.table.positions import reported
-from aisexec.services.failover.amf.table.stored_positions import (
+from aisexec.services.failover.amf.table.positions import (
     StalePosition,
     followed_key,
+    reported,
     stale_key,
     stale_position,
 )

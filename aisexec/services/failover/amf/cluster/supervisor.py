@@ -16,7 +16,6 @@ from aisexec.services.base.lease import RENEWAL
 from aisexec.services.base.programs import Clean, GuardLost, ProgramEvent, Resumed, StopFailed
 from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.quorum import Quorum
-from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
 from aisexec.services.failover.amf.cluster.exit.handover import Handover
 from aisexec.services.failover.amf.cluster.exit.last_vote import LastVote
 from aisexec.services.failover.amf.cluster.hello import Handshake
@@ -24,7 +23,7 @@ from aisexec.services.failover.amf.cluster.holdings import Holdings
 from aisexec.services.failover.amf.cluster.leftover_reports import LeftoverReports
 from aisexec.services.failover.amf.cluster.leftover_tracker import LeftoverTracker
 from aisexec.services.failover.amf.cluster.maintenance import Maintenance
-from aisexec.services.failover.amf.cluster.node_reports import NodeReports
+from aisexec.services.failover.amf.cluster.node_reports import ConfigMismatch, NodeReports
 from aisexec.services.failover.amf.cluster.readoption import Readoption
 from aisexec.services.failover.amf.cluster.restarts import restart_obstacle
 from aisexec.services.failover.amf.cluster.service_lease import ServiceLease

@@ -32,11 +32,11 @@ from aisexec.services.failover.amf.table.positions import (
     primary_of,
     report_of,
     reported,
+    stale_position,
     uses_positions,
 )
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
-from aisexec.services.failover.amf.table.stored_positions import stale_position
 from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Condition, Fact, act, aisctl
 from aisexec_ipc.status.health import NAMED_MAX, Health, abbreviate
 from aisexec_ipc.structure import NamedTuple

@@ -8,6 +8,7 @@ from typing import Final
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.positions import MARIADB, database_of
 from aisexec.services.failover.amf.table.positions import (
+    followed_key,
     follows,
     is_redis,
     primary_of,
@@ -18,7 +19,6 @@ from aisexec.services.failover.amf.table.positions import (
 )
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
-from aisexec.services.failover.amf.table.stored_positions import followed_key
 from aisexec_ipc.layouts.amf import Presence
 from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Step, act, aisctl, configure
 from aisexec_ipc.status.rolling import LAG_UNKNOWN

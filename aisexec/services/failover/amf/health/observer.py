@@ -28,9 +28,9 @@ from aisexec.services.failover.amf.health.problems import (
     notice_problems,
     notice_warnings,
     problems,
+    stall_notices,
     stuck_members,
 )
-from aisexec.services.failover.amf.health.stall import stall_notices
 from aisexec.services.failover.amf.health.state_times import StateTimes
 from aisexec.services.failover.amf.health.view import Absence, Here, View
 from aisexec.services.failover.amf.health.waits import removed_in_maintenance

@@ -34,7 +34,7 @@ from aisexec.config.types.resources import (
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.names import service_of, short_name
 from aisexec.services.failover.amf.runner.prober import can_be_probed
-from aisexec.services.failover.amf.table.renaming import without_node
+from aisexec.services.failover.amf.table.reload import without_node
 from aisexec.totem.types import LOG_ERR
 from aisexec_ipc.structure import NamedTuple
 

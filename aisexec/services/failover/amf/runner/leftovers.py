@@ -11,8 +11,8 @@ in the table (`Table.awaited_leftovers`).
 
 Because one disk can have several names, a new step waits for all steps of its kind that were removed from
 other services. The kinds are mounts, addresses, units, programs, and each agent. Apart from these waits and
-those of cluster/resource_note.py, a change that is deferred or cannot finish delays only the services that the
-same edit adds, and those that `with` or `after` connect to the changed one.
+those of cluster/resource_note.py, a change that is deferred or cannot finish delays only the services that
+the same edit adds, and those that `with` or `after` connect to the changed one.
 <!-- promise: amf-edit-unrelated -->
 """
 

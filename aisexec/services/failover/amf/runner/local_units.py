@@ -49,7 +49,7 @@ from aisexec.services.failover.amf.runner.sweeper import BOOT_STRAY_KEY, Sweeper
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
 from aisexec.services.failover.amf.runner.unmanaged_disks import UnmanagedDisks
-from aisexec.services.failover.amf.table.renaming import (
+from aisexec.services.failover.amf.table.reload import (
     held_addresses,
     match_units,
     under_held_names,

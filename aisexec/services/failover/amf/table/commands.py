@@ -10,11 +10,11 @@ from aisexec.services.failover.amf.messages import AdminCommand
 from aisexec.services.failover.amf.names import EntityRef, units_of
 from aisexec.services.failover.amf.table import data_updates, updates
 from aisexec.services.failover.amf.table.failures import set_failures, start_failure
+from aisexec.services.failover.amf.table.positions import delete_stale_positions
 from aisexec.services.failover.amf.table.preferences import note_operator_move
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
 from aisexec.services.failover.amf.table.stamps import Setting, Stamps
 from aisexec.services.failover.amf.table.state import Table
-from aisexec.services.failover.amf.table.stored_positions import delete_stale_positions
 from aisexec_ipc.layouts.amf import Admin, Entity, Operation
 
 STATE_CHANGES: Mapping[Operation, tuple[frozenset[Admin], Admin]] = {

@@ -39,16 +39,17 @@ from aisexec.services.failover.amf.table.last_position import (
 )
 from aisexec.services.failover.amf.table.positions import (
     final,
+    has_followed,
     has_reported_final,
     is_outrun,
     is_redis,
     reported,
+    stale_position,
     uses_positions,
 )
 from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
-from aisexec.services.failover.amf.table.stored_positions import has_followed, stale_position
 from aisexec_ipc.structure import NamedTuple
 
 NEUTRAL_SCORE: Final = "1"

@@ -31,6 +31,7 @@ from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.fitness import Choice
 from aisexec.services.failover.amf.table.positions import (
     final,
+    has_followed,
     has_reported_final,
     is_redis,
     reported,
@@ -39,7 +40,6 @@ from aisexec.services.failover.amf.table.positions import (
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, QUIESCED, STANDBY
 from aisexec.services.failover.amf.table.replica_record import EPOCH, RECORD_PREFIX, DataState, ReplicaRecord
 from aisexec.services.failover.amf.table.state import Table, scopes
-from aisexec.services.failover.amf.table.stored_positions import has_followed
 from aisexec.services.failover.amf.table.switchovers import is_source
 
 LAST_POSITION_PREFIX: Final = "aisexec-ended-"
