@@ -178,7 +178,7 @@ class Amf(Service):
         self._moves = moves = PlannedMoves(status, local, send)
 
         # The calls of OCF agents and SA-aware components.
-        self._attributes: AttributeRequests = AttributeRequests(context, status, send, self._replicas, local)
+        self._attributes: AttributeRequests = AttributeRequests(context, status, send, self._replicas)
         self._tracking = Tracking(context, status)
         self._requests = Requests(context, local, self._tracking)
 

@@ -59,12 +59,9 @@ def danger_of_leaving(table: Table, target: EntityRef) -> str:
             unit = cluster.units[number]
             is_usable = unit.nodeid not in nodes and not any(table.own_obstacles(unit))
             if is_usable and (doubt := takeover_doubt(table, unit)):
-                return f"{unit.label} cannot take {group.label} over now ({doubt}); {_accept_outage(group)}"
+                outage = accept_outage(table, unit).clause
+                return f"{unit.label} cannot take {group.label} over now ({doubt}); {outage}"
     return ""
-
-
-def _accept_outage(group: Group) -> str:
-    return Advice.of(aisctl("service", "stop", group.label, purpose="to accept an outage")).clause
 
 
 def _with_colocated(table: Table, group: Group) -> list[Group]:
@@ -110,7 +107,7 @@ def unready_target(table: Table, command: AdminCommand) -> str:
 
 
 def accept_outage(table: Table, unit: Unit) -> Advice:
-    """Return the way to take a primary out although no replica can succeed it."""
+    """Return the way to take a service off its node although no other unit can succeed it."""
     label = table.cluster.groups[unit.group].label
     return Advice.of(aisctl("service", "stop", label, purpose="to accept an outage"))
 

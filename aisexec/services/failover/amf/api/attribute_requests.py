@@ -14,7 +14,6 @@ from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.limits import ATTRIBUTE_BYTES_MAX
 from aisexec.services.failover.amf.messages import RestoreAttribute, Send, SetAttribute
 from aisexec.services.failover.amf.names import decode_name
-from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.attributes import (
     ATTRIBUTES_FILE,
     Attribute,
@@ -31,14 +30,11 @@ from aisexec_ipc.layouts.amf import AmfRequest, AttributeOperation, Scope, pack_
 class AttributeRequests:
     """Serves the attribute requests of this node's agents, and persists the persistent attributes."""
 
-    def __init__(
-        self, context: Context, status: NodeStatus, send: Send, keeper: ReplicaKeeper, local: LocalUnits
-    ) -> None:
+    def __init__(self, context: Context, status: NodeStatus, send: Send, keeper: ReplicaKeeper) -> None:
         self._context = context
         self._status = status
         self._send = send
         self._keeper = keeper
-        self._local = local
         self._own = unpack_attributes(context.machine.load(ATTRIBUTES_FILE))
         """All persistent attributes, and the transient ones that local agents have set for this node."""
         self._last_request = 0
