@@ -18,7 +18,7 @@ most 200 bytes.
   leftover.
 * `ReleaseUnit`, `ShutdownAnnounced` and `ServicesStopped` are sent only if all members have a ledger. The
   last two count whatever their digest is.
-* `QueryPositions`, `PositionQueried`, `TargetLevel`, `MoveOverdue` and `NodeDisks` are sent only if all
+* `QueryPositions`, `PositionQueried`, `TargetCaughtUp`, `MoveOverdue` and `NodeDisks` are sent only if all
   members know them. `NodeDisks` also waits until a node has a mount that no lease ends.
 
 STATE is the state exchange (cluster/sync.py). Its announcement has the member's digest, and its entries are a
@@ -100,7 +100,7 @@ from aisexec.services.failover.amf.messages import (
     StepPending,
     StrayReport,
     TableChecksum,
-    TargetLevel,
+    TargetCaughtUp,
     UnitFailed,
     UnitPresence,
     Wait,
@@ -141,7 +141,7 @@ class Kind(IntEnum):
     POSITION = 92
     QUERY_POSITIONS = 100
     POSITION_QUERIED = 101
-    TARGET_LEVEL = 102
+    TARGET_CAUGHT_UP = 102
     MOVE_OVERDUE = 103
     # Earlier releases have used 24 and 40.
 
@@ -241,7 +241,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], Slots]]] = {
     ErrorCleared: lambda m: Slots(Function.ERROR, unit=m.unit, instance=m.component),
     QueryPositions: lambda m: Slots(Function.CONTINUE, m.group, Kind.QUERY_POSITIONS),
     PositionQueried: lambda m: Slots(Function.CONTINUE, detail=Kind.POSITION_QUERIED, unit=m.unit),
-    TargetLevel: lambda m: Slots(Function.CONTINUE, detail=Kind.TARGET_LEVEL, unit=m.unit),
+    TargetCaughtUp: lambda m: Slots(Function.CONTINUE, detail=Kind.TARGET_CAUGHT_UP, unit=m.unit),
     MoveOverdue: lambda m: Slots(Function.CONTINUE, m.serial, Kind.MOVE_OVERDUE, m.unit),
     FailbackDue: lambda m: Slots(Function.CONTINUE, detail=Kind.FAILBACK_DUE, unit=m.unit),
     FailuresCounted: lambda m: Slots(
@@ -539,7 +539,7 @@ _KIND_DECODERS: Final[Mapping[int, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Kind.RELOAD_APPLIED: lambda op, _: ReloadApplied(),
     Kind.QUERY_POSITIONS: lambda op, _: QueryPositions(op.number),
     Kind.POSITION_QUERIED: lambda op, _: PositionQueried(op.unit),
-    Kind.TARGET_LEVEL: lambda op, _: TargetLevel(op.unit),
+    Kind.TARGET_CAUGHT_UP: lambda op, _: TargetCaughtUp(op.unit),
     Kind.MOVE_OVERDUE: lambda op, _: MoveOverdue(op.unit, op.number),
     Kind.FAILBACK_DUE: lambda op, _: FailbackDue(op.unit),
     Kind.FITNESS: _decode_fitness,

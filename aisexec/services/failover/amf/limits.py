@@ -92,13 +92,13 @@ MOUNT_SOURCES_MAX: Final = 1024
 """The most reports of absent nodes' mount units that a member passes on. Those of disks come first."""
 
 FOLLOW_TIME: Final = 10.0
-"""Seconds after which a replica that has not been told of a promotion reports a trouble."""
+"""Seconds after which a replica that has not been notified of a promotion reports a trouble."""
 
 MOVE_WAIT_MAX: Final = 8.0
-"""The most seconds that a planned move waits for replicas to take their roles, to be told, or to gain."""
+"""The most seconds that a planned move waits for replicas to take their roles, to be notified, or to gain."""
 
 MOVE_FINISH_MAX: Final = 15.0
-"""Seconds after a demotion in which a move's target has to apply the last writes, or the move goes back."""
+"""Seconds after a demotion in which a move's target has to apply the last writes, before a rollback."""
 
 ROLE_CHECK_INTERVAL: Final = 2.0
 """Seconds between two tests of a replica's role while its service is in maintenance."""

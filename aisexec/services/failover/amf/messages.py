@@ -451,8 +451,8 @@ class PositionQueried(NamedTuple):
     unit: int
 
 
-class TargetLevel(NamedTuple):
-    """The target of a held move is nearly level with the sender's primary."""
+class TargetCaughtUp(NamedTuple):
+    """The target of a held move has caught up with the sender's primary."""
 
     unit: int
 
@@ -740,7 +740,7 @@ AmfMessage = (
     | TableChecksum | LeftoverReport | WaitReport | MountSources | NodeDisks
     | ReplicaReport | PositionReport | StrayReport | ReloadPosition
     | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | DiskClaims
-    | QueryPositions | PositionQueried | TargetLevel | MoveOverdue
+    | QueryPositions | PositionQueried | TargetCaughtUp | MoveOverdue
     | ShutdownAnnounced | ServicesStopped
 )  # fmt: skip
 

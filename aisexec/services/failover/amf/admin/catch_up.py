@@ -1,6 +1,6 @@
-"""Holds back a command that would demote a sound primary, until the successor is nearly level.
+"""Holds back a command that would demote a sound primary, until the successor has caught up.
 
-Nearly level means about two seconds behind. The command is refused if the target does not catch up at all for
+It may then still be about two seconds behind. The command is refused if the target does not gain at all for
 eight seconds, or if a position is unknown. With the agent `mysql`, an unknown position only warns.
 """
 
@@ -15,7 +15,7 @@ from aisexec.services.failover.amf.admin.planned_moves import accept_outage, loc
 from aisexec.services.failover.amf.cluster.planned_moves import CatchUp, PlannedMoves, Progress
 from aisexec.services.failover.amf.health.following import replica_cause
 from aisexec.services.failover.amf.health.replicas import (
-    UNTOLD,
+    NOT_NOTIFIED,
     is_standby,
     read_database_log,
     repair_replica,
@@ -32,7 +32,7 @@ from aisexec.services.failover.amf.table.positions import (
     reports_positions,
     uses_positions,
 )
-from aisexec.services.failover.amf.table.promotions import is_untold
+from aisexec.services.failover.amf.table.promotions import awaits_notification
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Entity, Operation
@@ -42,7 +42,7 @@ from aisexec_ipc.status.rolling import CATCHING_UP
 _MOVING: Final = (Operation.SI_SWAP, Operation.LOCK, Operation.SHUTDOWN)
 
 
-class LevelTargets:
+class CatchUpWait:
     """The wait of one command."""
 
     def __init__(self, moves: PlannedMoves) -> None:
@@ -74,7 +74,7 @@ class LevelTargets:
             self._catch_ups[primary.number] = catch_up, targets
             progress = catch_up.advance(targets)
             label = table.cluster.groups[primary.group].label
-            if progress is Progress.LEVEL or _only_warns(table, catch_up, targets, progress):
+            if progress is Progress.CAUGHT_UP or _only_warns(table, catch_up, targets, progress):
                 continue
             cause, advice = _cause(table, catch_up, targets[0], is_stuck=progress is Progress.STUCK)
             self.progress.append(f"{CATCHING_UP}{label}: {cause}.")
@@ -99,14 +99,14 @@ def _only_warns(table: Table, catch_up: CatchUp, targets: list[Unit], progress: 
 
 
 def _cause(table: Table, catch_up: CatchUp, target: Unit, *, is_stuck: bool) -> tuple[str, Advice]:
-    """Return why a target is not nearly level, and what to do if that lasts."""
+    """Return why a target has not caught up, and what to do if that lasts."""
     for unit in (catch_up.primary, target):
         if not catch_up.is_known(unit):
             report = report_of(table, unit)
             problem = report.problem if report is not None and report.problem else "no answer to the query"
             return f"the position of {unit.label} is unknown ({problem})", Advice.of(read_database_log(unit))
-    if is_untold(table, target):
-        return f"on {target.label}, {UNTOLD}", repair_replica(table, target)
+    if awaits_notification(table, target):
+        return f"on {target.label}, {NOT_NOTIFIED}", repair_replica(table, target)
     cause = replica_cause(table, target)
     advice = Advice.of(read_database_log(target)) if cause.advice in (NO_ADVICE, WAIT) else cause.advice
     distance = catch_up.distance(target)
@@ -124,7 +124,7 @@ def _cause(table: Table, catch_up: CatchUp, target: Unit, *, is_stuck: bool) -> 
 
 
 def _moves(table: Table, command: AdminCommand) -> Iterator[tuple[Unit, list[Unit]]]:
-    """Yield each sound primary that a command would demote, with the replicas of which one must be level."""
+    """Yield each sound primary that a command would demote, and the replicas of which one must catch up."""
     units = table.cluster.units
     is_valid = validate(table, command).error is CsError.OK
     if command.operation is Operation.SI_SWAP and command.target.entity is Entity.INSTANCE:

@@ -9,7 +9,7 @@ from typing import Final
 from aisexec import icmap
 from aisexec.services.base.service import Client, Context
 from aisexec.services.base.timers import Alarm
-from aisexec.services.failover.amf.admin.catch_up import LevelTargets
+from aisexec.services.failover.amf.admin.catch_up import CatchUpWait
 from aisexec.services.failover.amf.admin.dlm_fencing import DlmFencing
 from aisexec.services.failover.amf.admin.history import Listing, record_command
 from aisexec.services.failover.amf.admin.operations import (
@@ -99,7 +99,7 @@ class Commands:
         """For each client that has read a part of a listing, its expected next request and all rows."""
         self._deferred: dict[int, Alarm] = {}
         """The timer of each client whose command waits for a replica. A client has one call at a time."""
-        self._level_targets: dict[int, LevelTargets] = {}
+        self._catch_up_waits: dict[int, CatchUpWait] = {}
         """What the positions say about each of those commands."""
 
     def is_waiting(self, client: int) -> bool:
@@ -113,7 +113,7 @@ class Commands:
         self._end_wait(client)
 
     def _end_wait(self, client: int) -> None:
-        self._level_targets.pop(client, None)
+        self._catch_up_waits.pop(client, None)
         if (timer := self._deferred.pop(client, None)) is not None:
             timer.cancel()
 
@@ -204,7 +204,7 @@ class Commands:
         stalled_sync = describe_stalled_sync(self._context, stall) if stall and stall.blocks_sync else ""
         now = self._context.wall_time
         lines = list(why(table, target, now, awaits_members=awaits_members, stalled_sync=stalled_sync))
-        for waiting in self._level_targets.values():
+        for waiting in self._catch_up_waits.values():
             lines += waiting.progress if waiting.command and waiting.command.target == target else ()
         if target.entity is Entity.INSTANCE:
             view = self._health.view()
@@ -273,7 +273,7 @@ class Commands:
         A planned move first waits up to MOVE_WAIT_MAX for each `ReplicaWait`, and while its target gains.
         """
         deadlines: dict[ReplicaWait, float] = {}
-        targets = LevelTargets(self._moves)
+        targets = CatchUpWait(self._moves)
         request = bytes(message)
 
         def attempt() -> None:
@@ -289,7 +289,7 @@ class Commands:
                 self._context.respond(client.id, answer)
             elif targets.progress or any(now < end for end in ends):
                 self._deferred[client.id] = self._context.call_later(REPLICA_POLL_INTERVAL, attempt)
-                self._level_targets[client.id] = targets
+                self._catch_up_waits[client.id] = targets
             else:
                 self._admin(client, request)
 

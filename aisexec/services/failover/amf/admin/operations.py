@@ -79,7 +79,7 @@ def waits_of_request(table: Table, command: AdminCommand) -> set[ReplicaWait]:
 
 
 def validate_plan(table: Table, command: AdminCommand) -> Verdict:
-    """Validate a command that will be sent later, when the replicas may have been told of their primary."""
+    """Validate a command that will be sent later, when the replicas may know their primary."""
     verdict = validate(table, command)
     if verdict.error is not CsError.OK:
         return verdict

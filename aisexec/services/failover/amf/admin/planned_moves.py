@@ -14,13 +14,13 @@ from collections.abc import Iterator
 from enum import Enum, auto
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.failover.amf.health.replicas import UNTOLD, repair_replica
+from aisexec.services.failover.amf.health.replicas import NOT_NOTIFIED, repair_replica
 from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.messages import AdminCommand
 from aisexec.services.failover.amf.names import EntityRef, units_of
 from aisexec.services.failover.amf.table.commands import units_to_swap
 from aisexec.services.failover.amf.table.forecast import plan_without
-from aisexec.services.failover.amf.table.promotions import is_joining, is_untold
+from aisexec.services.failover.amf.table.promotions import awaits_notification, is_joining
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE
 from aisexec.services.failover.amf.table.role_checks import takeover_doubt
 from aisexec.services.failover.amf.table.state import Table
@@ -74,7 +74,7 @@ class ReplicaWait(Enum):
     ROLES = auto()
     """The only current copy is being promoted, or its replicas are starting."""
     NOTIFICATION = auto()
-    """No successor has been told of the primary and recorded as current yet."""
+    """No successor has been notified of the primary and recorded as current yet."""
 
 
 def replica_waits(table: Table, command: AdminCommand) -> Iterator[ReplicaWait]:
@@ -89,11 +89,11 @@ def replica_waits(table: Table, command: AdminCommand) -> Iterator[ReplicaWait]:
 def unready_target(table: Table, command: AdminCommand) -> str:
     """Return why a command is refused once its waits have run out, or else ""."""
     for targets in _targets(table, command):
-        if all(is_untold(table, unit) for unit in targets):
+        if all(awaits_notification(table, unit) for unit in targets):
             advice = repair_replica(table, targets[0])
             if command.operation is not Operation.SI_SWAP:
                 advice |= accept_outage(table, targets[0])
-            return f"on {targets[0].label}, {UNTOLD}; {advice.clause}"
+            return f"on {targets[0].label}, {NOT_NOTIFIED}; {advice.clause}"
     for primary in _locked_only_copies(table, command):
         coming = [unit for unit in _successors(table, primary) if _runs_or_starts(table, unit)]
         if coming and (_is_in_transition(table, primary) or _are_joining(table, coming)):
@@ -161,5 +161,5 @@ def _is_in_transition(table: Table, primary: Unit) -> bool:
 
 
 def _are_joining(table: Table, units: list[Unit]) -> bool:
-    """Return True if each replica has yet to be told of the primary, or to be recorded as current."""
-    return all(is_untold(table, unit) or is_joining(table, unit) for unit in units)
+    """Return True if each replica has yet to be notified of the primary, or to be recorded as current."""
+    return all(awaits_notification(table, unit) or is_joining(table, unit) for unit in units)

@@ -26,7 +26,7 @@ from aisexec.services.failover.amf.messages import (
     PositionQueried,
     QueryPositions,
     Send,
-    TargetLevel,
+    TargetCaughtUp,
 )
 from aisexec.services.failover.amf.positions import REDIS, queried_database
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
@@ -52,8 +52,8 @@ POLL_INTERVAL: Final = 0.05
 
 QUERY_INTERVAL: Final = 0.5
 
-LEVEL_LAG: Final = 1.0
-"""Seconds by which a nearly level replica may lag, in addition to the time between two of its answers."""
+CAUGHT_UP_LAG: Final = 1.0
+"""Seconds by which a caught-up replica may lag, in addition to the time between two of its answers."""
 
 MARKS_MAX: Final = 64
 """The number of the primary's positions that are kept. They cover half a minute."""
@@ -65,7 +65,7 @@ RETRY_PAUSE: Final = 10.0
 """Seconds after which an automatic move measures a target again that has not gained."""
 
 ABANDONED_PAUSE: Final = 300.0
-"""Seconds before an automatic move is repeated that has gone back. Each such attempt is an outage."""
+"""Seconds before an automatic move is repeated after a rollback. Each such attempt is an outage."""
 
 REPORTED_LAG_MAX: Final = 4
 """An automatic move causes no queries of its own while its target reports more seconds of lag than this."""
@@ -79,7 +79,7 @@ KILL_TIMEOUT: Final = 5.0
 class Progress(Enum):
     """The state of the best target."""
 
-    LEVEL = auto()
+    CAUGHT_UP = auto()
     WAITING = auto()
     STUCK = auto()
     """No target has gained for `MOVE_WAIT_MAX`."""
@@ -107,13 +107,13 @@ class _Server:
 
 
 class CatchUp:
-    """Measures whether a replica is nearly level with its primary, or at least gains on it.
+    """Measures whether a replica has caught up with its primary, or at least gains on it.
 
-    Under a writer the positions are never equal. So a replica is *nearly level* if it has applied what the
-    primary had about `LEVEL_LAG` earlier. A server can take a minute to notice a dead link, so only the
+    Under a writer the positions are never equal. So a replica has *caught up* if it has applied what the
+    primary had about `CAUGHT_UP_LAG` earlier. A server can take a minute to notice a dead link, so only the
     queries count that end after the measurement has begun.
 
-    One measurement. `queried` counts the `PositionQueried` messages of each unit.
+    An object is one measurement. `queried` counts the `PositionQueried` messages of each unit.
     """
 
     def __init__(
@@ -135,12 +135,12 @@ class CatchUp:
         self._gained_at = context.now
 
     def advance(self, targets: Sequence[Unit]) -> Progress:
-        """Take the new answers, and ask for more unless one of the targets is nearly level."""
+        """Take the new answers, and ask for more unless one of the targets has caught up."""
         now = self._context.now
         self._note_answers()
-        if any(map(self._is_level, targets)):
+        if any(map(self._has_caught_up, targets)):
             self._gained_at = now
-            progress = Progress.LEVEL
+            progress = Progress.CAUGHT_UP
         else:
             for target in targets:
                 self._note_gain(target)
@@ -192,14 +192,14 @@ class CatchUp:
                     self._query_at = now
                 self._marks.append(_Mark(now, state.applied))
 
-    def _is_level(self, target: Unit) -> bool:
+    def _has_caught_up(self, target: Unit) -> bool:
         table = self._status.table
         state = reported(table, target)
         if state is None or self.distance(target) is None:
             return False
         if not (follows(table, target) and state.is_applying):
             return False
-        due = self._servers[target.number].asked_after - LEVEL_LAG
+        due = self._servers[target.number].asked_after - CAUGHT_UP_LAG
         mark = next((mark for mark in reversed(self._marks) if mark.time <= due), self._marks[0])
         is_current = table.data_state(self._group, target.nodeid) is DataState.CURRENT
         return is_current and self.database.compare(state.applied, mark.position).has_all
@@ -314,12 +314,12 @@ class PlannedMoves:
         current = table.replica_record(group).current
         others = (table.cluster.units[number] for number in group.units if number != primary.number)
         replicas = [target, *(other for other in others if other.nodeid in current or reported(table, other))]
-        # A Redis replica that gets nothing is level only until its primary's next ping.
-        is_level = catch_up.advance([target]) is Progress.LEVEL and not is_redis(primary)
-        if not is_level and catch_up.silence(replicas) >= CUT_OFF_TIME:
+        # A Redis replica that gets nothing seems caught up only until its primary's next ping.
+        has_caught_up = catch_up.advance([target]) is Progress.CAUGHT_UP and not is_redis(primary)
+        if not has_caught_up and catch_up.silence(replicas) >= CUT_OFF_TIME:
             move.since_link_loss = None
             self._fail(primary)
-        elif is_level or catch_up.has_advanced(target):
+        elif has_caught_up or catch_up.has_advanced(target):
             self._measure(move, primary, target)
 
     def _fail(self, primary: Unit) -> None:
@@ -370,8 +370,8 @@ class PlannedMoves:
                 return False
             move.catch_up = self.catch_up(primary)
         progress = move.catch_up.advance([target])
-        if progress is Progress.LEVEL:
-            self._send(TargetLevel(target.number))
+        if progress is Progress.CAUGHT_UP:
+            self._send(TargetCaughtUp(target.number))
             move.is_released = True
             move.measure_at = now + REPEAT_INTERVAL
             move.catch_up = None

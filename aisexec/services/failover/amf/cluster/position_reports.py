@@ -23,7 +23,7 @@ from aisexec.services.failover.amf.table.positions import (
     reports_positions,
     uses_positions,
 )
-from aisexec.services.failover.amf.table.promotions import is_told, possible_primaries, promotions
+from aisexec.services.failover.amf.table.promotions import is_notified, possible_primaries, promotions
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.structure import NamedTuple
 
@@ -185,7 +185,7 @@ class PositionReports:
     def _note_roles(self, replica: _Replica, group: Group, config: Unit) -> None:
         table = self._status.table
         is_active = config.number in table.actives(group.instances[0])
-        roles = promotions(table, group), is_told(table, config), is_active
+        roles = promotions(table, group), is_notified(table, config), is_active
         if roles != replica.roles:
             replica.roles = roles
             replica.roles_changed = self._context.now

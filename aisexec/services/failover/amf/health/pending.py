@@ -12,7 +12,7 @@ from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.health.following import is_settling
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.table.fitness import is_unreported
-from aisexec.services.failover.amf.table.promotions import is_untold
+from aisexec.services.failover.amf.table.promotions import awaits_notification
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec_ipc.layouts.amf import Presence
 from aisexec_ipc.status.advice import WAIT
@@ -66,6 +66,6 @@ def _is_awaited(view: View, unit: Unit) -> bool:
         return False
     if not all(assignment.done for assignment in table.unit_assignments[unit.number].values()):
         return True
-    if is_untold(table, unit) or is_settling(table, unit, view.bad_disks):
+    if awaits_notification(table, unit) or is_settling(table, unit, view.bad_disks):
         return True
     return is_unreported(table, unit) and table.is_in_service(unit)

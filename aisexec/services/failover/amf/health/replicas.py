@@ -8,7 +8,7 @@ from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.health.following import following_problem, replica_cause
 from aisexec.services.failover.amf.messages import TroubleCause
 from aisexec.services.failover.amf.table.positions import report_of
-from aisexec.services.failover.amf.table.promotions import is_untold
+from aisexec.services.failover.amf.table.promotions import awaits_notification
 from aisexec.services.failover.amf.table.records import STANDBY
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
@@ -17,7 +17,7 @@ from aisexec_ipc.status.health import abbreviate
 
 BARRED: Final = "the agent bars its replica with a negative score"
 NO_DISK: Final = "the node cannot store a promotion in its state directory"
-UNTOLD: Final = "its replica has not been told of the primary yet"
+NOT_NOTIFIED: Final = "its replica has not been told of the primary yet"
 UNSCORED: Final = "the agent has not scored its replica"
 
 
@@ -40,10 +40,10 @@ def is_barred(table: Table, unit: Unit) -> bool:
 def replica_problem(table: Table, unit: Unit) -> str:
     """Return why a unit's replica could not be promoted now, or "" if it could."""
     group = table.cluster.groups[unit.group]
-    if is_untold(table, unit) and table.data_state(group, unit.nodeid) is DataState.STALE:
-        return UNTOLD
+    if awaits_notification(table, unit) and table.data_state(group, unit.nodeid) is DataState.STALE:
+        return NOT_NOTIFIED
     if is_standby(table, unit) and not is_barred(table, unit) and (problem := following_problem(table, unit)):
-        return UNTOLD if is_untold(table, unit) else with_staleness(table, unit, problem)
+        return NOT_NOTIFIED if awaits_notification(table, unit) else with_staleness(table, unit, problem)
     if unit.number in (table.scores(group) or ()):
         return ""
     if is_barred(table, unit):
@@ -66,7 +66,7 @@ def repair_replica(table: Table, unit: Unit) -> Advice:
     """Return the advice for a replica that runs but may not take over. It is empty for other units."""
     if table.lacks_disk_for_promotion(unit):
         return Advice.of(act(Act.REPAIR_DISK, unit.label))
-    is_late = has_trouble(table, unit, TroubleCause.NOT_FOLLOWING) or is_untold(table, unit)
+    is_late = has_trouble(table, unit, TroubleCause.NOT_FOLLOWING) or awaits_notification(table, unit)
     if unit.replica is None or not (is_late or is_barred(table, unit)):
         return replica_cause(table, unit).advice if is_standby(table, unit) else NO_ADVICE
     read = read_database_log(unit)

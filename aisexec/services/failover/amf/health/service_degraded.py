@@ -9,8 +9,8 @@ from aisexec.config.types.disks import DISK_REMEDY
 from aisexec.services.failover.amf.health.following import primary_cause, replica_cause, unknown_primary
 from aisexec.services.failover.amf.health.nodes import end_maintenance
 from aisexec.services.failover.amf.health.replicas import (
+    NOT_NOTIFIED,
     UNSCORED,
-    UNTOLD,
     is_standby,
     repair_replica,
     with_staleness,
@@ -21,7 +21,7 @@ from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.messages import FIT, TroubleCause
 from aisexec.services.failover.amf.table.failures import is_exhausted, start_failure
 from aisexec.services.failover.amf.table.positions import follows
-from aisexec.services.failover.amf.table.promotions import is_untold
+from aisexec.services.failover.amf.table.promotions import awaits_notification
 from aisexec.services.failover.amf.table.records import MAKE_IT_A_STEP
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import has_single_active
@@ -181,7 +181,7 @@ def impaired(service: ServiceFacts) -> Verdict | None:
         _may_be_split(service)
         or _faulty_unit(service)
         or _changing_roles(service)
-        or _untold(service)
+        or _unnotified(service)
         or _faulty_server(service)
     )
 
@@ -224,11 +224,12 @@ def _changing_roles(service: ServiceFacts) -> Verdict | None:
     return Verdict(Health.DEGRADED, reason, service.why, in_transition=True)
 
 
-def _untold(service: ServiceFacts) -> Verdict | None:
+def _unnotified(service: ServiceFacts) -> Verdict | None:
     """Return a verdict while a replica's notification runs. After FOLLOW_TIME, its node reports a trouble."""
     for unit in service.present:
-        if is_untold(service.table, unit):
-            return Verdict(Health.DEGRADED, f"On {unit.label}, {UNTOLD}.", service.why, in_transition=True)
+        if awaits_notification(service.table, unit):
+            reason = f"On {unit.label}, {NOT_NOTIFIED}."
+            return Verdict(Health.DEGRADED, reason, service.why, in_transition=True)
     return None
 
 

@@ -9,7 +9,7 @@ Which replica may be promoted
 An OCF agent knows how far its own replica has come, but not what happened while its node was off. AMF
 therefore keeps a *record* for each service with one primary (table/replica_record.py), and promotes only the
 replicas that the record lists as *current*. The agent's scores choose among those. Current are the primary,
-and the members whose replica runs beside it, was told of it, and is not *barred* by a negative score.
+and the members whose replica runs beside it, was notified of it, and is not *barred* by a negative score.
 
 The record is a persistent cluster attribute, so every member stores it, and the highest version wins a merge.
 Only the primary's node changes it (cluster/replica_keeper.py). That node sends a version once the previous

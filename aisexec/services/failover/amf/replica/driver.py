@@ -7,7 +7,7 @@ stop.
 
 A `prepare` command may wait for the primary, so nothing else may wait for it, and it is not queued with the
 agent's actions. Unlike `start`, it is cancelled when the replica is no longer wanted, when its step changes,
-and when the primary that it was told of has lost that role.
+and when the primary that it was notified of has lost that role.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class ReplicaDriver(AgentDriver):
         self._role = role
         self._inherited = inherited
         self.preparing_for: list[str] | None = None
-        """The primaries that the running `prepare` command was told of, or None if no such command runs."""
+        """The primaries that the running `prepare` command was notified of, or None if none runs."""
         self.view = OwnView(env)
         self.pending = PendingNotifications(env)
         self.last_position = OwnLastPosition(env)
@@ -135,7 +135,7 @@ class ReplicaDriver(AgentDriver):
         is_announced = yield from self._notify_before(component, "stop")
         if not (problem := (yield from stop)):
             self._forget_primaries(component)
-            if self._role.owes_post_demote and component.promotes:
+            if self._role.is_post_demote_pending and component.promotes:
                 self._notify_after(component, "demote", is_announced=is_announced)
             self._notify_after(component, "stop", is_announced=is_announced)
         return problem

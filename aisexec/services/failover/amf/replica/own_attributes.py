@@ -102,9 +102,9 @@ class OwnView(OwnAttribute):
         return parse_view(self.value)
 
     @property
-    def told(self) -> frozenset[Promotion]:
+    def notified(self) -> frozenset[Promotion]:
         """The promotions that the replica was notified of."""
-        return (self.current or ReplicaView()).told
+        return (self.current or ReplicaView()).notified
 
     def clear(self, *, is_notified: bool) -> None:
         """Record that the replica is no primary and knows of none."""
@@ -117,14 +117,14 @@ class OwnView(OwnAttribute):
     def on_notified(self, named: Set[Promotion]) -> None:
         """Record that a successful start or notification has named these promotions."""
         nodes = {promotion.nodeid for promotion in named}
-        others = frozenset(promotion for promotion in self.told if promotion.nodeid not in nodes)
-        self.set(ReplicaView(told=others | named).text)
+        others = frozenset(promotion for promotion in self.notified if promotion.nodeid not in nodes)
+        self.set(ReplicaView(notified=others | named).text)
 
     def forget(self, nodeid: int) -> None:
         """Record that the replica has to be notified of that node's promotion again."""
-        others = frozenset(promotion for promotion in self.told if promotion.nodeid != nodeid)
-        if others != self.told:
-            self.set(ReplicaView(told=others).text)
+        others = frozenset(promotion for promotion in self.notified if promotion.nodeid != nodeid)
+        if others != self.notified:
+            self.set(ReplicaView(notified=others).text)
 
 
 class OwnLastPosition(OwnAttribute):

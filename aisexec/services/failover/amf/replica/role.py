@@ -29,7 +29,7 @@ class Role(Enum):
     """The demote action runs. All replicas have had their notifications."""
     CONFIRMING_DEMOTION = auto()
     DEMOTION_FAILED = auto()
-    """The replicas are owed post-demote, which follows the stop."""
+    """The notification post-demote is pending, and follows the stop."""
     OUT_OF_REACH = auto()
     """The agent does not find an inherited primary with the new parameters, so only its stop can end it."""
 
@@ -113,6 +113,6 @@ class ReplicaRole:
         return self._state is Role.DEMOTING
 
     @property
-    def owes_post_demote(self) -> bool:
-        """True if the replicas are to be told of the demotion once the stop has ended all writes."""
+    def is_post_demote_pending(self) -> bool:
+        """True if the replicas are to be notified of the demotion once the stop has ended all writes."""
         return self._state in (Role.DEMOTION_FAILED, Role.OUT_OF_REACH)

@@ -358,7 +358,7 @@ class FormerPrimaries:
 
 
 class Follower:
-    """Compares the promotions in the table with those that a unit's replica was told of.
+    """Compares the promotions in the table with those that a unit's replica was notified of.
 
     Calls `on_change` after a timer or an action, which must lead to `update`.
     """
@@ -452,7 +452,7 @@ class Follower:
             view.clear(is_notified=True)
 
     def _aim(self) -> None:
-        """Choose a promotion that the replica has not been told of, if there is one."""
+        """Choose a promotion that the replica has not been notified of, if there is one."""
         unit = self._unit
         if not self._is_standby:
             self.reset()
@@ -470,16 +470,16 @@ class Follower:
         view = unit.agent.view
         if view.current is None:
             self._create_view(set(latest.values()))
-        untold = set() if view.current is None else set(latest.values()) - view.told
-        if self._target not in untold:
-            self._set_target(min(untold, default=None))
+        unnotified = set() if view.current is None else set(latest.values()) - view.notified
+        if self._target not in unnotified:
+            self._set_target(min(unnotified, default=None))
             self._is_late = not self._was_standby
         self._was_standby = True
 
     def _create_view(self, latest: set[Promotion]) -> None:
         """Give its first view to a running replica that has none, such as one that was started by hand.
 
-        The replica counts as told of a promotion that is older than this daemon. It may have followed for
+        The replica counts as notified of a promotion that is older than this daemon. It may have followed for
         months, and a notification would make the `mysql` agent discard its position in the primary's log.
         """
         view = self._unit.agent.view

@@ -141,7 +141,7 @@ def _mark_inactive(table: Table, unit: int, instance: int, assignment: Assignmen
         if assignment.stop_cause is StopCause.URGENT:
             table.recovering.add(unit)
         others = table.assignments[instance].items()
-        is_replica = table.cluster.units[unit].replica is not None  # the others may be owed a notification
+        is_replica = table.cluster.units[unit].replica is not None  # the others may await a notification
         if is_replica:
             group = table.cluster.units[unit].group
             table.position_rounds[group] = table.position_rounds.get(group, 0) + 1

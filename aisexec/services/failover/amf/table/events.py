@@ -31,7 +31,7 @@ from aisexec.services.failover.amf.messages import (
     RestoreAttribute,
     SetAttribute,
     ShutdownAnnounced,
-    TargetLevel,
+    TargetCaughtUp,
     UnitReport,
 )
 from aisexec.services.failover.amf.table import data_updates, positions, updates
@@ -42,7 +42,7 @@ from aisexec.services.failover.amf.table.assignments import (
 )
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.fitness import apply_fitness, forget_fitness, forget_ignored_fitness
-from aisexec.services.failover.amf.table.held_moves import on_target_level
+from aisexec.services.failover.amf.table.held_moves import on_target_caught_up
 from aisexec.services.failover.amf.table.preferences import forget_ignored_preferences
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.rollbacks import on_move_overdue
@@ -93,8 +93,8 @@ def on_message(table: Table, ring: Ring, sender: int, message: AmfMessage, time:
             updates.clear_awaited_leftovers(table, message.instance, sender)
         case FitnessReport():
             apply_fitness(table, message, sender, time)
-        case TargetLevel():
-            on_target_level(table, message.unit)
+        case TargetCaughtUp():
+            on_target_caught_up(table, message.unit)
         case MoveOverdue():
             on_move_overdue(table, message, time)
         case SetAttribute() | RestoreAttribute():

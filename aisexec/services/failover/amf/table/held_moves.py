@@ -1,6 +1,6 @@
-"""Holds back an automatic move of a sound primary until its target is nearly level.
+"""Holds back an automatic move of a sound primary until its target has caught up.
 
-The primary's node measures that (cluster/planned_moves.py), and releases the move with `TargetLevel`.
+The primary's node measures that (cluster/planned_moves.py), and releases the move with `TargetCaughtUp`.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def note_held(table: Table, group: Group, target: int | None) -> None:
         table.held_moves[target] = False
 
 
-def on_target_level(table: Table, target: int) -> None:
+def on_target_caught_up(table: Table, target: int) -> None:
     """Release a held move."""
     if target in table.held_moves:
         table.held_moves[target] = True

@@ -10,7 +10,7 @@ A restart of Redis can end the history in which offsets compare, so the attribut
 the nodes whose replicas have reported that position. A restarted replica that is not listed may lack it.
 
 A failed query or a restart of the daemon can leave the attribute unset. While the demoted server runs, its
-final report stands in. Without that report only the old primary can be promoted, so a move goes back. Once
+final report stands in. Without that report only the old primary can be promoted, so a move rolls back. Once
 that server has stopped, the demotion counts as a loss.
 
 Until a replica `has_applied_all`, it gets no post-demote, even if it is not the successor. With parallel

@@ -81,7 +81,7 @@ class Decision(NamedTuple):
     failback_targets: frozenset[int] = frozenset()
     """The units to which the group could fail back, whether or not the failback delay has passed."""
     held: int | None = None
-    """The unit that would become the primary if its replica were known to be nearly level."""
+    """The unit that would become the primary if its replica were known to have caught up."""
 
 
 def has_preferences(table: Table, group: Group) -> bool:

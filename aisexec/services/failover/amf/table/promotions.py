@@ -1,11 +1,11 @@
-"""The latest promotions of a service, and which of them each replica was told of.
+"""The latest promotions of a service, and which of them each replica was notified of.
 
 Each node publishes the `ReplicaView` of its replica as a persistent cluster attribute, so the view outlasts a
 restart of any daemon.
 
 A notification can be missed or can fail, so the nodes compare these views instead of relying on events. The
-primary's node makes a replica current only once it was told. A node without a view counts as told, which
-covers the agents without a `notify` action.
+primary's node makes a replica current only once it was notified. A node without a view counts as notified,
+which covers the agents without a `notify` action.
 """
 
 from __future__ import annotations
@@ -43,13 +43,13 @@ class ReplicaView(NamedTuple):
 
     promoted: int = NO_STAMP
     """The stamp of the replica's own promotion, from the end of that action to the end of the demotion."""
-    told: frozenset[Promotion] = frozenset()
+    notified: frozenset[Promotion] = frozenset()
     """The promotions that a successful start or notification has named, at most one for each node."""
 
     @property
     def text(self) -> str:
         """The value of the view's attribute."""
-        return json.dumps([self.promoted, sorted(self.told)])
+        return json.dumps([self.promoted, sorted(self.notified)])
 
 
 def view_key(group: Group, nodeid: int) -> AttributeKey:
@@ -66,8 +66,8 @@ def stored_view(table: Table, unit: Unit) -> ReplicaView | None:
 def parse_view(value: str | None) -> ReplicaView | None:
     """Return the view in an attribute's value, or None if it has none."""
     try:
-        promoted, told = json.loads(value or "")
-        promotions = frozenset(Promotion(int(nodeid), int(stamp)) for nodeid, stamp in told)
+        promoted, notified = json.loads(value or "")
+        promotions = frozenset(Promotion(int(nodeid), int(stamp)) for nodeid, stamp in notified)
         return ReplicaView(int(promoted), promotions)
     except (ValueError, TypeError, OverflowError):
         return None
@@ -125,25 +125,25 @@ def _runs_unpromoted(table: Table, unit: Unit) -> bool:
     return has_role and table.units[unit.number].presence not in STOP_ANNOUNCED
 
 
-def is_untold(table: Table, unit: Unit) -> bool:
-    """Return True if a unit runs a standby replica that has yet to be told of a primary."""
+def awaits_notification(table: Table, unit: Unit) -> bool:
+    """Return True if a unit runs a standby replica that has yet to be notified of a primary."""
     view = _binding_view(table, unit)
     if view is None or not _runs_unpromoted(table, unit):
         return False
-    return not promotions(table, table.cluster.groups[unit.group]) <= view.told
+    return not promotions(table, table.cluster.groups[unit.group]) <= view.notified
 
 
 def lacks_primary(table: Table, unit: Unit) -> bool:
-    """Return True if a unit's replica depends on notifications, and has not been told of a running primary.
+    """Return True if a unit's replica depends on notifications, and has had none of a running primary.
 
-    Unlike `is_untold`, this also holds before the promotion.
+    Unlike `awaits_notification`, this also holds before the promotion.
     """
     view = _binding_view(table, unit)
-    return view is not None and view.told.isdisjoint(promotions(table, table.cluster.groups[unit.group]))
+    return view is not None and view.notified.isdisjoint(promotions(table, table.cluster.groups[unit.group]))
 
 
-def is_told(table: Table, unit: Unit) -> bool:
-    """Return True if a unit's replica runs, and was told of a running primary.
+def is_notified(table: Table, unit: Unit) -> bool:
+    """Return True if a unit's replica runs, and was notified of a running primary.
 
     A former primary follows from then on, although it becomes a standby only when the new one's steps run.
     """
@@ -157,7 +157,7 @@ def is_told(table: Table, unit: Unit) -> bool:
 
 
 def is_joining(table: Table, unit: Unit) -> bool:
-    """Return True if a replica was told of the primary, and the record does not list it as current yet."""
-    if not is_told(table, unit) or table.is_barred_by_agent(unit):
+    """Return True if a replica was notified of the primary, but is not recorded as current yet."""
+    if not is_notified(table, unit) or table.is_barred_by_agent(unit):
         return False
     return table.data_state(table.cluster.groups[unit.group], unit.nodeid) is DataState.STALE

@@ -140,7 +140,7 @@ class Table:
     position_rounds: dict[int, int] = field(default_factory=dict)
     """For each group with replicas, how often a unit has ceased to be possibly active in this ring."""
     held_moves: dict[int, bool] = field(default_factory=dict)
-    """The targets for which automatic moves of primaries wait, each with whether it is nearly level."""
+    """The targets for which automatic moves of primaries wait, each with whether it has caught up."""
     fitness: dict[int, Fitness] = field(default_factory=dict)
     """The latest fitness that each unit's node has reported. It has only groups that `heeds_checks`."""
     rechecking: set[int] = field(default_factory=set)

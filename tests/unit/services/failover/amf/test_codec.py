@@ -75,7 +75,7 @@ from aisexec.services.failover.amf.messages import (
     StrayReport,
     SwitchoverRole,
     TableChecksum,
-    TargetLevel,
+    TargetCaughtUp,
     TroubleReport,
     UnitFailed,
     UnitPresence,
@@ -213,7 +213,7 @@ def test_message_round_trips_through_the_released_encoding(message, text):
 
 NEW_MESSAGES = [
     Keep(8, (0, 3)), NodeStopping(8), DisksFree(2**62, 3, (0, 3)),
-    QueryPositions(2), PositionQueried(3), TargetLevel(3), MoveOverdue(3, 17),
+    QueryPositions(2), PositionQueried(3), TargetCaughtUp(3), MoveOverdue(3, 17),
     ShutdownAnnounced(8, takes_quorum=True), ShutdownAnnounced(8, takes_quorum=False), ServicesStopped(8),
 ]  # fmt: skip
 NEW_MESSAGES += [DiskClaims(8, (DiskClaim(0, 2, True), DiskClaim(1, 0, False)))]

@@ -33,7 +33,7 @@ from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.demotions import awaits_predecessor
 from aisexec.services.failover.amf.table.dependencies import planned_units
-from aisexec.services.failover.amf.table.promotions import is_untold
+from aisexec.services.failover.amf.table.promotions import awaits_notification
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
 from aisexec.services.failover.amf.table.state import Table
 
@@ -239,7 +239,7 @@ def _is_settling(table: Table, group: Group) -> bool:
     units = (table.cluster.units[number] for number in group.units)
     # A notification that is overdue may never succeed.
     sound = (unit for unit in units if unit.number not in table.troubles)
-    return not table.is_confirmed(group) or any(is_untold(table, unit) for unit in sound)
+    return not table.is_confirmed(group) or any(awaits_notification(table, unit) for unit in sound)
 
 
 def _expects_successor(table: Table, unit: Unit) -> bool:
@@ -255,6 +255,6 @@ def _expects_successor(table: Table, unit: Unit) -> bool:
     replicas = [other for other in planned if other.nodeid in table.present and not table.is_stalled(other)]
     following = {number for number, has in assignments.items() if has.role is STANDBY and has.done}
     current = table.replica_record(group).current
-    told = (other for other in replicas if not is_untold(table, other))
-    has_successor = any(other.number in following and other.nodeid in current for other in told)
+    notified = (other for other in replicas if not awaits_notification(table, other))
+    has_successor = any(other.number in following and other.nodeid in current for other in notified)
     return bool(replicas) and not has_successor
