@@ -4,7 +4,6 @@ No failed check restarts the replica meanwhile if its server answers. A replica 
 no primary gets up to 30 seconds to apply its relay log.
 
 A failed check must not restart a replica that may have the only copy of a write.
-
 A replica's check can fail because its primary has crashed, and a restart discards its relay log. So a replica
 whose server answers is restarted only beside a primary that has answered a query since that check.
 
