@@ -3,8 +3,7 @@
 view                    what this node knows: the table, and the ledger's answers
 service, targets        the state of a service, and the nodes that could take it over
 nodes                   the state of a node
-problems                what the cluster waits for, apart from any one service or node
-stall                   the notice that the ring delivers no messages
+problems                what concerns no single service or node: waits, notices, and a stalled ring
 observer                builds a view from the running services; the entry point for the rest of the daemon
 
 The commands, the status page, the metrics and the alerts all use this model. It has no rules of its own for
