@@ -70,6 +70,7 @@ class Member(NamedTuple):
     """The cgroup in which the unit does or will do its work. It is empty for a trigger or a target."""
     main_pids: tuple[int, ...]
     """The main processes, which may have left the cgroup, as with PAMName=."""
+    has_container: bool = False
 
 
 class Query(NamedTuple):
@@ -196,7 +197,8 @@ def _member(name: str, properties: Properties, root: Properties | None = None) -
     elif not cgroup and properties.get("Slice"):
         cgroup = cgroup_of(unit, properties["Slice"], (root or {}).get("ControlGroup", ""))
     needs_stop = _needs_stop(unit, properties)
-    return Member(name, state, _is_stopped(properties), needs_stop, cgroup, _main_pids([properties]))
+    pids = _main_pids([properties])
+    return Member(name, state, _is_stopped(properties), needs_stop, cgroup, pids, has_container(properties))
 
 
 def _can_trigger(unit: str) -> bool:

@@ -61,6 +61,8 @@ class Unit(Resource):
     """True if the last lookup before a start has timed out. systemd could then use an unknown cgroup."""
     has_processes: bool = True
     """False if a member's work can outlast its processes, so that systemd has to stop it."""
+    has_container: bool = False
+    """True if a member has a container, which would outlive a kill and so make the unit seem stopped."""
     was_populated: bool = True
     """False if the running unit had no processes. SIGKILL could then only hit its stop command."""
     has_escaped: bool = False
@@ -164,6 +166,7 @@ class Unit(Resource):
         earlier = self.triggered_cgroups if self.state is RELEASING else []
         self.triggered_cgroups = sorted({*earlier, *cgroups.values()} - {""})
         self.has_processes = not any(member.needs_stop for member in members)
+        self.has_container = any(member.has_container for member in members)
         context.is_dirty |= recorded != (self._cgroups, self.has_processes)
         if not all(member.is_stopped for member in members):
             main_pids = tuple(pid for member in members for pid in member.main_pids)
@@ -217,7 +220,8 @@ class Unit(Resource):
     def _continue(self, context: Context, event: Timeout | None = None) -> None:
         self.is_inactive |= context.has_systemd_exited
         is_starting = is_changing(context, self.component)  # systemd may not know of that start yet
-        if context.now >= self.give_up_at and self.was_populated and not self._is_killed:
+        may_kill = self.was_populated and (self.is_urgent or not self.has_container)
+        if context.now >= self.give_up_at and may_kill and not self._is_killed:
             # Other nodes now take over, so the guard stops waiting for systemd and kills the processes.
             self.is_overdue = True
             self.give_up_at = context.now + STUCK_TIMEOUT

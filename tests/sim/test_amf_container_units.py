@@ -3,7 +3,10 @@
 import pytest
 
 from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE
+from aisexec.services.failover.amf.runner import unit_tasks
+from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.guard.systemd import Systemd
+from tests.conftest import variant
 from tests.harness.failover import Failover
 
 STOP_TIMEOUT = 8
@@ -81,3 +84,19 @@ def test_types_are_asked_for_again_if_the_guard_truncates_the_answer(monkeypatch
     cluster = with_container("alpha", "beta", "gamma")
     assert truncated
     assert extra_wait_for_shop(cluster) == pytest.approx(STOP_TIMEOUT, abs=0.2)
+
+
+@pytest.mark.parametrize("stop_time", [1.5 * STOP_TIMEOUT, variant(3.5 * STOP_TIMEOUT)])
+@pytest.mark.parametrize("is_planned", [True, False])
+def test_stop_that_outlasts_its_timeout_is_not_killed_and_holds_the_takeover(
+    monkeypatch, stop_time, is_planned
+):
+    monkeypatch.setattr(unit_tasks, "is_stop_planned", lambda unit: is_planned)
+    cluster = with_container("alpha", "beta", "gamma")
+    unit = cluster.node("beta").guard.kernel.systemd.unit("shop")
+    unit.main.stop_time = stop_time
+    begin = cluster.now
+    assert cluster.order(Operation.SI_SWAP, "shop", "gamma") == "OK"
+    assert cluster.wait(lambda: "gamma" in cluster.running("shop", "unit"), 120)
+    assert (unit.kills, unit.state) == (0, "inactive")
+    assert cluster.now >= begin + stop_time

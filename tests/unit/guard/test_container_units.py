@@ -88,7 +88,7 @@ def test_container_that_nothing_stops_is_found(start, line):
 def test_previous_release_differs_only_for_units_that_nothing_else_makes_awaited():
     oneshot = AWAITED["compose"].replace("Type=simple", "Type=oneshot")
     output = abridge(f"{AWAITED['docker']}\n\n{oneshot}\n\n{KILLED['nginx']}")
-    assert parse_containers(["web", "stack", "nginx"], output) == {"web"}
+    assert parse_containers(["web", "stack", "nginx"], output) == {"web": True, "stack": False}
 
 
 def test_guard_abridges_the_queries_of_both_the_guard_and_the_daemon():

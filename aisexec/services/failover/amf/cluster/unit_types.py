@@ -37,7 +37,6 @@ class UnitTypes:
         self._on_answer = on_answer
         self._lacks_processes: dict[str, bool] = {}
         """Whether each unit lacks processes, by name. A service that is not installed here has no entry."""
-        self._containers: set[str] = set()
         self._type_requests: set[int] = set()
         """The request numbers of the unanswered queries for types."""
         self._parts_queue: dict[str, None] = {}
@@ -64,11 +63,12 @@ class UnitTypes:
         """
         known = self.without_processes
         unknown = [unit for unit in units if unit not in self._lacks_processes]
+        containers = {unit for unit, is_only_cause in self._host.containers.items() if is_only_cause}
         for count in range(len(unknown) + 1):
             for guess in combinations(unknown, count):
                 yield known.union(guess)
-                if self._containers:
-                    yield known.union(guess) - self._containers
+                if containers:
+                    yield known.union(guess) - containers
 
     def read(self, units: Sequence[str]) -> None:
         """Ask about all units of amf.conf, and ignore the answers to earlier queries."""
@@ -116,8 +116,9 @@ class UnitTypes:
         self._type_requests.remove(result.number)
         if result.status or not is_truncated(services, result.output):
             self._lacks_processes |= parse_unit_types(services, result.output)
-            self._containers.difference_update(services)
-            self._containers |= parse_containers(services, result.output)
+            for service in services:
+                self._host.containers.pop(service, None)
+            self._host.containers.update(parse_containers(services, result.output))
         elif len(services) == 1:
             self._lacks_processes[services[0]] = True  # a wait is safe for any kind of unit
         else:

@@ -53,12 +53,12 @@ class PlannedStop:
     """Gets the stop's limit in seconds, once the stop has taken SLOW_STOP_TIME."""
 
     def run(self) -> Task:
-        """Ask systemd to stop the unit. If that fails or takes too long, kill the unit and return False."""
+        """Ask systemd to stop the unit. Otherwise return False, and kill it unless it has a container."""
         host = self.host
         host.programs.keep(self.step, STOPPING_KEY)
         has_stopped = yield from self._stop()
         host.programs.keep(self.step, "")
-        if not has_stopped:
+        if not has_stopped and self.unit not in host.containers:
             kill = self.template._replace(argv=(*KILL_UNIT, self.unit))
             host.programs.run(self.waiter.expect(), self.step, kill, self.times.cleanup)
             yield

@@ -321,7 +321,8 @@ class ProcessDriver:
     def _run_stop_commands(self, component: Component) -> Task:
         """Run the terminate command, and the cleanup command if that fails. Return True if one succeeds."""
         times = component.times
-        for argv, timeout in ((component.terminate, times.terminate), (component.cleanup, times.cleanup)):
+        cleanup = () if component.systemd_unit in self._env.host.containers else component.cleanup
+        for argv, timeout in ((component.terminate, times.terminate), (cleanup, times.cleanup)):
             if argv and not (yield from self._run(component, argv, timeout)):
                 return True
         return False
