@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from aisexec.services.failover.amf.replica.poller import Poller
 from aisexec.services.failover.amf.table.positions import stale_key
 from aisexec_ipc.status.advice import Fact
 from aisexec_ipc.status.health import Health
@@ -21,6 +22,12 @@ def diverge(cluster, name, seconds=10):
     cluster[name].write_as_root()
     cluster.run(seconds)
     assert cluster[name].relay_log
+
+
+@pytest.fixture
+def keeps_receiving(monkeypatch):
+    """Leave a diverged replica's IO thread running, as a failed command or a node of 2.0.0 does."""
+    monkeypatch.setattr(Poller, "stop_receiving", lambda poller: None)
 
 
 def run_previous_release(cluster, name):
@@ -56,6 +63,7 @@ def test_crashed_primary_returns_beside_its_diverged_replica(seconds):
 
 
 @pytest.mark.parametrize("end", ["crash node1 db", "power-off node1"])
+@pytest.mark.usefixtures("keeps_receiving")
 def test_primary_that_restarts_is_awaited_for_writes_that_only_a_diverged_replica_has(end):
     with databases(3) as cluster:
         diverge(cluster, "node2", 5)
@@ -63,6 +71,23 @@ def test_primary_that_restarts_is_awaited_for_writes_that_only_a_diverged_replic
         cluster.play("run 1", "slow node1 start 3", end)
         assert cluster.wait_for_primary(30) == ("node1" if "crash" in end else "node3")
         assert "crash" not in end or not cluster.lost_rows()
+
+
+def test_diverged_replica_stops_acknowledging_beside_a_sound_one():
+    with databases(3) as cluster:
+        diverge(cluster, "node2")
+        cluster["node3"].link = Link.SILENT
+        cluster.play("run 2", "power-off node1")
+        assert cluster.wait_for_primary() == "node3"
+        assert not cluster.lost_rows()
+
+
+@pytest.mark.tier("all")
+def test_diverged_replica_of_a_pair_does_not_make_the_primary_wait():
+    with databases(2) as cluster:
+        diverge(cluster, "node2")
+        assert not cluster.wait(lambda: cluster["node1"].has_pending_commit, 5)
+        assert cluster["node2"].io_runs
 
 
 @pytest.mark.parametrize("has_relay_log", [False, True], ids=["stored now", "stored by 2.0.0"])
@@ -83,6 +108,7 @@ def test_stored_position_of_a_diverged_replica_blocks_nothing(has_relay_log):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.usefixtures("keeps_receiving")
 def test_diverged_replica_blocks_beside_the_previous_release_and_is_not_advised_first():
     with databases(3) as cluster:
         run_previous_release(cluster, "node3")

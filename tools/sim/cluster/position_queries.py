@@ -25,6 +25,8 @@ LOCK_WAIT_TIMEOUT: Final = 1205
 
 STRICT_MODE_VIOLATED: Final = 1950
 
+STOP_IO: Final = "stop slave io_thread"
+
 
 class PositionQueries:
     """Finds the queries among the commands that a node's guard runs."""
@@ -36,7 +38,7 @@ class PositionQueries:
 
     def _find_program(self, process: Process) -> Program | None:
         request = process.input + process.argv[-1]
-        is_query = "show slave status" in request or "info replication" in request
+        is_query = any(words in request for words in ("show slave status", "info replication", STOP_IO))
         return self._answer if is_query else self._find_other(process)
 
     def _answer(self, process: Process) -> None:
@@ -67,6 +69,10 @@ class PositionQueries:
             process.finish(server.query_time, status, f"{prefix} {server.query_error}\n")
             return
         server.catch_up()
+        if isinstance(server, MariaDb) and STOP_IO in process.argv[-1]:
+            server.stop_io_thread()
+            process.finish(server.query_time, 0, prompt)
+            return
         if not server.query_time:
             server.witness.on_queried()
         process.finish(server.query_time, 0, prompt + output_of(server))

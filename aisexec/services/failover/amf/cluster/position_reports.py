@@ -247,6 +247,8 @@ class PositionReports:
             return
         if replica.meter is not None:
             replica.lag = replica.meter.measure(state, began_at)
+        if position.database is MARIADB and _acknowledges_in_vain(table, replica.unit, state):
+            position.stop_receiving()
         if position.database is None or not (state.is_writable and replica.unit.is_own_primary):
             return
         if replica.keeping_up is None or replica.keeping_up.run != state.run:
@@ -293,3 +295,15 @@ def _calls_for_verdict(table: Table, unit: Unit, report: PositionReport) -> bool
     if unit.nodeid in table.replica_record(table.cluster.groups[unit.group]).current:
         return report.is_behind
     return follows(table, unit) and not report.is_behind
+
+
+def _acknowledges_in_vain(table: Table, unit: LocalUnit, state: ServerState) -> bool:
+    """Return True if a diverged replica still receives, although another one could take over.
+
+    Without such a replica, no failover relies on its acknowledgements, and the primary would wait for them.
+    """
+    primary = primary_of(table, unit.group)
+    report = None if primary is None else report_of(table, primary)
+    if report is None or unit.config.nodeid not in report.diverged or unit.may_be_run_by_hand:
+        return False
+    return state.is_following and not state.is_applying and len(table.replica_record(unit.group).current) > 1

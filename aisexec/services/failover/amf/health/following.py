@@ -59,6 +59,8 @@ def replica_cause(table: Table, unit: Unit) -> Cause:
     if of_primary is not None and unit.nodeid in of_primary.diverged and _is_mariadb(unit):
         rebuild = "save the writes that only the replica has, and replace its data by a copy of the primary's"
         text = f"its replica has diverged: it has writes that the primary on {primary.label} lacks"
+        if state.is_following and not state.is_applying:
+            text += ", and still acknowledges writes that it cannot apply"
         return Cause(text, _fix(unit, rebuild))
     has_work = state.is_following or state.applied != state.received
     if not is_redis(unit) and has_work and not state.is_applying:

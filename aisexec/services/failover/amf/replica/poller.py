@@ -27,6 +27,7 @@ from aisexec.services.failover.amf.positions import (
     Database,
     ServerState,
     database_of,
+    mariadb,
     queried_database,
 )
 from aisexec.services.failover.amf.positions.types import detail
@@ -114,7 +115,7 @@ class Poller:
         self._is_busy = False
         """True if the latest query has found the server busy."""
         self._asked_about = 0
-        self._excuse_logged_at = -inf
+        self._excuse_logged_at = self._may_stop_receiving_at = -inf
 
     @property
     def database(self) -> Database | None:
@@ -168,6 +169,17 @@ class Poller:
         if self._polled is not None:
             self._interval = FIRST_INTERVAL
             self.refresh()
+
+    def stop_receiving(self) -> None:
+        """Stop the IO thread of a diverged MariaDB, which would acknowledge writes that it cannot apply."""
+        replica = self._polled
+        if replica is None or self._context.now < self._may_stop_receiving_at:
+            return
+        self._may_stop_receiving_at = self._context.now + ANSWER_TIME + QUERY_INTERVAL
+        command = mariadb.agents_command(dict(replica.env), "stop slave io_thread")._replace(leased=False)
+        name = f"{NODE_CHECK_PREFIX}IO thread of {replica.name}"
+        self._programs.run(self._dispatcher.register(lambda _: self.refresh()), name, command, ANSWER_TIME)
+        self._context.log(LOG_WARNING, f"{short_name(replica.name)} has diverged; stopping its IO thread")
 
     def asks_about(self, component: Component, check: Ran) -> bool:
         """Begin a query and return True, if a check has just failed, because the agent may not say why."""
