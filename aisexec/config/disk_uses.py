@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import Final
 
-from aisexec.config.hazards import automounted_disks
+from aisexec.config.hazards import OWN_DISK_REMEDY, automounted_disks
 from aisexec.config.machine import Machine
 from aisexec.config.problems import Where
 from aisexec.config.types.cluster import Cluster, Component, Unit
@@ -18,8 +18,6 @@ from aisexec_guard.core.unit_names import full_name
 
 READING_TIME_MAX: Final = 3.0
 """The seconds after which no further UUID is read, so that dead disks do not make a change time out."""
-
-_OF_REPLICA: Final = "give each node a disk of its own, or remove that step"
 
 
 def list_disk_uses(
@@ -48,7 +46,7 @@ def _uses(cluster: Cluster, unit: Unit, step: Component, machine: Machine, where
         source = machine.source_of_mount(disk[0]) if disk[0] else source_of(step)
         if source.is_exclusive and step.standby and has_peers:
             cause = f"each replica mounts {source.device}"
-            yield use._replace(device=source.device, cause=cause, remedy=_OF_REPLICA)
+            yield use._replace(device=source.device, cause=cause, remedy=OWN_DISK_REMEDY)
         elif source.is_exclusive and group.is_single_copy:
             yield use._replace(device=source.device)
     if step.systemd_unit and has_peers:

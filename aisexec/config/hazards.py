@@ -14,6 +14,8 @@ from aisexec.config.types.disks import HARMLESS_TYPES, Source, device_path
 from aisexec.config.types.hazards import is_step
 from aisexec.config.types.prerequisites import Need, Prerequisite, Unmet
 
+OWN_DISK_REMEDY: Final = "give each node a disk of its own, or remove that step"
+
 _LOCAL_DISK: Final = "a local disk belongs in /etc/fstab without noauto"
 
 _CLEANUP_IS_LATE: Final = (
@@ -32,6 +34,8 @@ def find_hazards(wanted: Prerequisite, machine: Machine, *, is_periodic: bool) -
             yield from _hidden_disks(wanted, machine, is_periodic=is_periodic)
         case Need.ONE_DISK_NAME:
             yield from _second_names(wanted.words, machine)
+        case Need.OWN_DISKS:
+            yield from _identified_disks(wanted.words, machine)
         case Need.NO_COPIED_DISK:
             unit, *written = wanted.words
             yield from _copied_disk(machine.source_of_mount(unit) if unit else Source(*written), machine)
@@ -110,6 +114,24 @@ def _second_names(words: Sequence[str], machine: Machine) -> Iterator[Unmet]:
         if machine.fstab.device_name(other) == name or identity.is_same(machine.identify_disk(other.device)):
             problem = f"{own.device} is the disk that {service} mounts as {unit or device}"
             yield Unmet(problem, "mount it in one service only, and let the other run `with` that one")
+
+
+def _identified_disks(words: Sequence[str], machine: Machine) -> Iterator[Unmet]:
+    """Yield the hazard that a replica has if another node reports one of the same hashes."""
+    from hashlib import blake2b  # imported late, because most services have no replicas
+
+    hashes = {}
+    for unit, device in zip(words[::2], words[1::2], strict=True):
+        source = machine.source_of_mount(unit) if unit else Source(device, "", "", "")
+        if not source.is_exclusive:
+            continue
+        uuid, kind = machine.probe_file_system(source.device)
+        identity = machine.identify_disk(source.device)._replace(uuid=uuid)
+        if identity.disks and kind not in HARMLESS_TYPES:
+            hashes[source.device] = blake2b(ascii(identity).encode(), digest_size=8).hexdigest()
+    if hashes:
+        problem = f"each replica mounts {' and '.join(hashes)}"
+        yield Unmet(problem, OWN_DISK_REMEDY, uuid=" ".join(hashes.values()))
 
 
 def _step_for(disk: RequiredDisk, machine: Machine) -> str:

@@ -217,7 +217,10 @@ def answer(request: str, machine: Machine) -> str:
     size = 1
     for wanted in all_wanted:
         new = [one for one in inspection.unmet(wanted) if key_of_finding(wanted, one) not in wanted.accepted]
-        result = json.dumps([new[0].problem[:PROBLEM_MAX], new[0].remedy[:REMEDY_MAX]] if new else 0)
+        fields: list[object] = [new[0].problem[:PROBLEM_MAX], new[0].remedy[:REMEDY_MAX]] if new else []
+        if new and wanted.need is Need.OWN_DISKS:
+            fields += new[0][2:]
+        result = json.dumps(fields or 0)
         size += len(result) + 1
         if size > ANSWER_MAX:
             break

@@ -7,6 +7,7 @@ import pytest
 
 from aisexec.config.inspection import answer
 from aisexec.config.machine import Machine
+from aisexec.config.types.disk_identity import DiskIdentity
 from aisexec.config.types.prerequisites import VALIDATE, Need, key_of, prerequisites
 from aisexec.services.base.accepted import STATE_FILE
 from aisexec.services.configuration.distribution import engine as distribution
@@ -15,6 +16,7 @@ from aisexec.services.configuration.distribution.messages import Change, File, R
 from aisexec.services.failover.amf.admin.restart_plan import restart_plan
 from aisexec.services.failover.amf.runner import start_checks
 from aisexec.services.failover.amf.runner.local_units import START_CHECKS
+from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.software import Software
@@ -324,3 +326,27 @@ def test_hazard_is_not_hidden_by_the_lack_of_a_spare(monkeypatch):
     assert cluster.finds()
     assert (cluster.web.state, cluster.web.active) == (Health.DEGRADED, ("alpha",))
     assert cluster.web.next_step == "Add `stop = podman rm --force --ignore --time 5 shop`."
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_replicas_that_mount_one_disk_keep_running_and_are_degraded(monkeypatch, is_shared):
+    def inspect(wwid):
+        machine = Machine(identify_disk=lambda device: DiskIdentity((wwid,)))
+
+        def check(process):
+            first = json.loads(process.input)[0]
+            process.exit(0, answer(json.dumps([first]), machine) if first[0] == Need.OWN_DISKS else "[0]")
+
+        return check
+
+    text = "service db {\n mount = /dev/vg/db /db ext4\n agent = ocf:sim:replica\n standby = all\n}\n"
+    checks = {"alpha": inspect("1"), "beta": inspect("2"), "gamma": inspect("1" if is_shared else "3")}
+    monkeypatch.setattr(Table, "score", lambda *_: 1)
+    cluster = Checked(monkeypatch, text, **checks)
+    assert cluster.wait(lambda: len(cluster.engine().table.findings) == 3, 3 * ROUND)
+    assert not any(finding.reason for finding in cluster.engine().table.findings.values())  # 2.0.0 shows that
+    (health,) = cluster.health().services
+    assert (health.state, health.active) == (Health.DEGRADED if is_shared else Health.HEALTHY, ("alpha",))
+    assert ("each replica mounts /dev/vg/db, and gamma has the same disk" in health.reason) is is_shared
+    assert ("Give each node a disk of its own" in health.next_step) is is_shared

@@ -26,7 +26,7 @@ DISK_NEEDS: Final = (Need.NO_HIDDEN_DISK, Need.NO_COPIED_DISK)
 
 HAZARD_NEEDS: Final = (
     *DISK_NEEDS, Need.ONE_DISK_NAME, Need.STOP_COMMAND, Need.STOPPED_CONTAINER, Need.QUORUM_PROVIDER,
-    Need.PROTECTED_DRBD,
+    Need.PROTECTED_DRBD, Need.OWN_DISKS,
 )  # fmt: skip
 
 DRBD_CONF: Final = "/etc/drbd.conf"

@@ -15,6 +15,7 @@ from itertools import chain
 from typing import Final
 
 from aisexec.config.types.cluster import SHIPPED_SCRIPTS, Cluster, Component, Kind, Unit, is_service_block
+from aisexec.config.types.disk_identity import disk_of
 from aisexec.config.types.disks import may_be_disk, mount_unit_of, pool_of, source_of
 from aisexec_ipc.structure import NamedTuple
 
@@ -48,6 +49,11 @@ class Need(StrEnum):
     """A step of several copies mounts no exclusive disk. The words are its mount unit and its source."""
     ONE_DISK_NAME = "one disk name"
     """No other service mounts a step's disk. `moving_disks` yields the words."""
+    OWN_DISKS = "own disks"
+    """The disks of a replica are its own. The words are the mount unit and the device of each.
+
+    One node cannot tell, so the answer always identifies the disks, and the status compares them.
+    """
     STOP_COMMAND = "stop command"
     """A container has a stop command. It is listed only if that is missing.
 
@@ -93,7 +99,7 @@ class Unmet(NamedTuple):
     is_guess: bool = False
     """True without evidence that the start would fail or a second copy run. Only `config check` shows it."""
     uuid: str = ""
-    """The UUID of the file system of a hazard, if it is known."""
+    """The UUID of the file system of a hazard, if it is known. For OWN_DISKS, a hash of each identity."""
 
 
 class Origin(NamedTuple):
@@ -150,6 +156,9 @@ def prerequisites(cluster: Cluster, nodeid: int) -> dict[int, list[Prerequisite]
         group = cluster.groups[unit.group]
         if group.enabled and (is_service_block(group, unit) or unit.is_aware_service):
             found[unit.number] = [wanted for _, wanted in listed if not wanted.is_guess]
+            of_replica = (disk_of(step) or () for step in unit.components if step.standby)
+            if len(group.units) > 1 and (words := tuple(chain.from_iterable(of_replica))):
+                found[unit.number].append(Prerequisite(Need.OWN_DISKS, words))  # last, to hide no finding
     return found
 
 

@@ -496,11 +496,14 @@ class TroubleCause(Enum):
     """The node's next boot would start one of the unit's steps, or the unit has a hazard."""
     UNCHECKED = auto()
     """A start check has hung or crashed."""
+    REPLICA_DISKS = auto()
+    """The unit has a hazard if another one reports one of its `disks`. The reason is empty, for 2.0.0."""
 
     @property
     def is_finding(self) -> bool:
         """True if the start checks report this cause."""
-        return self in (TroubleCause.MAY_NOT_START, TroubleCause.STARTS_AT_BOOT, TroubleCause.UNCHECKED)
+        of_start = TroubleCause.MAY_NOT_START, TroubleCause.STARTS_AT_BOOT, TroubleCause.UNCHECKED
+        return self in (*of_start, TroubleCause.REPLICA_DISKS)
 
 
 class TroubleReport(NamedTuple):
@@ -522,6 +525,8 @@ class TroubleReport(NamedTuple):
     """The two parts of a finding's `reason`, which may shorten them."""
     is_hazard: bool = False
     """True for a finding that an edit of the configuration ends; see aisexec.config.types.hazards."""
+    disks: str = ""
+    """A word for the identity of each disk that a replica mounts."""
 
 
 NO_TROUBLE: Final = TroubleReport(0)

@@ -64,6 +64,7 @@ _HEADINGS: Final = {
     TroubleCause.MAY_NOT_START: "its start may fail",
     TroubleCause.STARTS_AT_BOOT: "a boot would start it outside cluster control",
     TroubleCause.UNCHECKED: "its start checks have no result",
+    TroubleCause.REPLICA_DISKS: "it is unsafe",
 }
 _HAZARD_HEADING: Final = "it is unsafe"
 
@@ -303,11 +304,14 @@ class StartChecks:
                 problem = without_secrets(unit, unmet.problem).removesuffix(" on this node")
                 remedy = without_secrets(unit, unmet.remedy)
                 finding = describe_finding(cause, problem, remedy, is_hazard=is_hazard)
+                if disks := cut_text(unmet.uuid, TEXT_MAX):
+                    finding = finding._replace(reason="", cause=TroubleCause.REPLICA_DISKS, disks=disks)
             if finding == unit.finding:
                 continue
             text = f"{finding.description}; {finding.remedy}" if finding.reason else "the finding has ended"
             text = f"Start checks of {unit.group.label}: {text}"
-            self._host.context.log(LOG_WARNING if finding.reason else LOG_NOTICE, text)
+            if finding.reason or unit.finding.reason:
+                self._host.context.log(LOG_WARNING if finding.reason else LOG_NOTICE, text)
             unit.finding = finding
             runner.report_trouble()
 

@@ -196,7 +196,9 @@ class UnitReporter:
         finding = self._unit.finding
         known = host.table.troubles.get(number) or host.table.findings.get(number)
         shown = (known.reason, known.cause) if known else ("", TroubleCause.OTHER)
-        return None if (finding.reason, finding.cause) == shown else finding._replace(unit=number)
+        is_known = (finding.reason, finding.cause) == shown
+        is_known &= finding.disks == host.table.findings.get(number, finding).disks
+        return None if is_known else finding._replace(unit=number)
 
     def _on_trouble_lasted(self) -> None:
         self._has_trouble_lasted = True
