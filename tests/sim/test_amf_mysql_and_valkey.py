@@ -64,8 +64,8 @@ class BinaryLog:
 
 
 @contextmanager
-def with_mysql():
-    with databases(agent="mysql") as cluster:
+def with_mysql(*lines):
+    with databases(agent="mysql", lines=("every = 2s", *lines)) as cluster:
         log = BinaryLog(cluster)
         cluster.run(5)
         assert active(cluster) == ["node1"]
@@ -135,3 +135,25 @@ def test_unknown_mysql_position_only_warns():
         move = cluster.aisctl("service move db node2")
         assert move.status == 0
         assert "lag is unknown for db" in move.errors
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("error", ["", "ERROR 1227 (42000): Access denied"], ids=["level", "unknown"])
+def test_mysql_fails_back_only_to_a_replica_that_is_not_known_to_lag(error):
+    with with_mysql("failback = 5s") as (cluster, log):
+        cluster.play("aisctl node standby node1", "settle")
+        log.blocked_at = cluster.now
+        cluster.play("aisctl node unstandby node1 --no-wait")
+        assert not cluster.wait(lambda: active(cluster) != ["node2"], 20)
+        log.error, log.blocked_at = error, None
+        assert cluster.wait(lambda: active(cluster) == ["node1"], 20)
+
+
+@pytest.mark.tier("all")
+def test_mysql_replica_that_receives_nothing_takes_over_from_a_primary_without_its_link():
+    address = "192.0.2.26/24"
+    with with_mysql(f"address = {address}") as (cluster, log):
+        log.blocked_at = cluster.now
+        kernel = cluster.world.node("node1").guard.kernel
+        cluster.world.site.do(lambda: kernel.set_carrier(address, is_up=False))
+        assert cluster.wait(lambda: active(cluster) == ["node2"], 10)

@@ -265,7 +265,7 @@ class PlannedMoves:
         is_busy = False
         for unit in table.ties.replicas if self._status.synchronised else ():
             group = table.cluster.groups[unit.group]
-            if unit.nodeid == self._status.nodeid and uses_positions(table, group):
+            if unit.nodeid == self._status.nodeid and reports_positions(table, group):
                 is_busy |= self._advance(group, unit)
         if is_busy and not (self._alarm and self._alarm.pending):
             self._alarm = self._context.call_later(POLL_INTERVAL, self.update)
@@ -296,7 +296,7 @@ class PlannedMoves:
             return True
         move.overdue_at = None
         held = [table.cluster.units[one] for one in group.units if table.held_moves.get(one) is False]
-        if held and actives and _could_fail_over(table, unit, held[0]):
+        if held and actives and uses_positions(table, group) and _could_fail_over(table, unit, held[0]):
             move.since_link_loss = move.since_link_loss or self.catch_up(unit)
             self._watch_replicas(move, move.since_link_loss, held[0])
             return True
@@ -364,13 +364,16 @@ class PlannedMoves:
         now = self._context.now
         if now < move.measure_at:
             return True
+        is_unknown = any(one and one.problem for one in (report_of(table, primary), report_of(table, target)))
+        only_warns = is_unknown and not uses_positions(table, table.cluster.groups[primary.group])
         if move.catch_up is None or move.catch_up.primary is not primary:
             report = report_of(table, target)
-            if report is None or report.apply_lag > REPORTED_LAG_MAX or not follows(table, target):
+            is_far = report is None or report.apply_lag > REPORTED_LAG_MAX or not follows(table, target)
+            if is_far and not only_warns:
                 return False
             move.catch_up = self.catch_up(primary)
         progress = move.catch_up.advance([target])
-        if progress is Progress.CAUGHT_UP:
+        if progress is Progress.CAUGHT_UP or only_warns:
             self._send(TargetCaughtUp(target.number))
             move.is_released = True
             move.measure_at = now + REPEAT_INTERVAL

@@ -201,6 +201,12 @@ def assess(table: Table, unit: Unit) -> Assessment:
     return Assessment((table.fitness.get(unit.number, FIT).rank, combined.rank), is_untested, is_current)
 
 
+def is_sound_node(table: Table, unit: Unit) -> bool:
+    """Return True unless a link or a node check other than a `drain` fails for a unit or its followers."""
+    own = table.fitness.get(unit.number, FIT).undrained
+    return own.rank == FIT.rank == assess(table, unit).rank[1]
+
+
 def is_unreported(table: Table, unit: Unit) -> bool:
     """Return True if the unit's service has node checks whose first results are still to come."""
     has_checks = bool(table.cluster.groups[unit.group].node_checks)

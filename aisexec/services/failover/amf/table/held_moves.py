@@ -6,7 +6,8 @@ The primary's node measures that (cluster/planned_moves.py), and releases the mo
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.failover.amf.table.positions import uses_positions
+from aisexec.services.failover.amf.table.fitness import is_sound_node
+from aisexec.services.failover.amf.table.positions import reports_positions, uses_positions
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Plan
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.failover.amf.table.switchovers import is_source
@@ -14,7 +15,7 @@ from aisexec.services.failover.amf.table.switchovers import is_source
 
 def held_target(table: Table, group: Group, plan: Plan) -> tuple[int, int] | None:
     """Return the primary and its successor in a new plan, if the primary could stay and has to for now."""
-    if not uses_positions(table, group):
+    if not reports_positions(table, group):
         return None
     instance = group.instances[0]
     target = planned_primary(table, plan, group)
@@ -25,6 +26,8 @@ def held_target(table: Table, group: Group, plan: Plan) -> tuple[int, int] | Non
         return None
     if source.number in table.recovering:  # it has failed, and keeps its role only during a restart
         return None
+    if not (uses_positions(table, group) or is_sound_node(table, source)):
+        return None  # the positions of mysql delay no failover
     is_sound = source.number in table.actives(instance) or is_source(table, source)
     return (source.number, target.number) if is_sound and table.is_in_service(source) else None
 
