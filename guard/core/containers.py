@@ -21,7 +21,7 @@ _ENGINE_UNITS: Final = frozenset(
 _SHELLS: Final = ("sh", "bash", "dash")
 _WRAPPERS: Final = (*_SHELLS, "env", "nice", "ionice", "sudo", "runuser", "setpriv")
 _SEPARATORS: Final = (";", "&&", "||", "|", "&")
-_START_VERBS: Final = ("run", "start", "up")
+_START_VERBS: Final = ("run", "start", "up", "play")
 _OTHER_VERBS: Final = ("exec", "logs", "events", "wait", "attach", "build", "pull", "rm", "stop", "system")
 """The subcommands that start no container, so that a later word `run` is only their argument."""
 

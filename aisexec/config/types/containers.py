@@ -32,6 +32,10 @@ def _advice(start: Start, default_name: str, key: str) -> str:
     client = shlex.join(start.client)
     if any(word.endswith("compose") for word in start.client):
         return f"add `{key}{client} {'down' if start.verb == 'run' else 'stop'}`"
+    if start.verb == "play":  # the command is `kube play`, or `play kube` in its older form
+        files = [word for word in start.arguments if not word.startswith("-")]
+        words = *(word for word in start.client if word != "kube"), "kube", "down", *files[-1:]
+        return f"add `{key}{shlex.join(words)}`"
     if start.verb == "start":  # the container has been created beforehand, so it must not be removed
         return f"add `{key}{client} stop -t 5 {shlex.join(start.arguments[-1:])}`"
     options = [part for word in start.arguments for part in word.split("=", 1)]

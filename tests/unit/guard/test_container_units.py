@@ -61,6 +61,8 @@ REFUSED = {
     "/usr/bin/podman run nginx": "ExecStop=-/usr/bin/podman rm --force --ignore --time 5 web",
     "/usr/bin/docker start -a kept": "ExecStop=-/usr/bin/docker stop -t 5 kept",
     "/bin/sh -c cd /srv && docker compose up": "ExecStop=-docker compose stop",
+    "/usr/bin/podman kube play --replace a.yaml": "ExecStop=-/usr/bin/podman kube down a.yaml",
+    "/usr/bin/podman play kube a.yaml --wait": "ExecStop=-/usr/bin/podman kube down a.yaml",
 }
 
 
