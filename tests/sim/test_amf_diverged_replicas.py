@@ -202,6 +202,29 @@ def test_advice_ranks_stale_redis_replicas():
         assert steps["node2"].purpose.endswith("or more bytes")
 
 
+@pytest.mark.tier("all")
+def test_advice_does_not_count_the_own_writes_of_a_diverged_replica_that_is_still_current():
+    with databases(3) as cluster:
+        for _ in range(300):
+            cluster["node2"].write_as_root()
+        cluster["node1"].write(20)
+        cluster.play("power-off node1", "run 30")
+        assert list(promotions(cluster)) == ["node3", "node2"]
+
+
+@pytest.mark.tier("all")
+def test_advice_does_not_prefer_a_redis_replica_whose_position_compares_with_none():
+    with databases(4, "redis") as cluster:
+        cluster.start_writer()
+        for name in "node2", "node3", "node4":
+            cluster[name].link = Link.REFUSED
+            cluster.run(3)
+        assert cluster.wait(lambda: cluster.current() == ["node1"])
+        cluster["node2"].history = "f" * 40
+        cluster.play("run 3", "power-off node1", "run 30")
+        assert list(promotions(cluster)) == ["node4", "node3", "node2"]
+
+
 def test_what_if_names_the_replica_that_a_write_of_its_own_has_put_ahead():
     with databases(3) as cluster:
         cluster["node3"].write_as_root()

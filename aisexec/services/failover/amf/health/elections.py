@@ -16,7 +16,7 @@ from aisexec.services.failover.amf.health.service_facts import (
 )
 from aisexec.services.failover.amf.health.targets import remedy, restore_last_primary
 from aisexec.services.failover.amf.health.view import Verdict
-from aisexec.services.failover.amf.positions import MARIADB, REDIS, Order, mariadb
+from aisexec.services.failover.amf.positions import MARIADB, REDIS, Order, ServerState, mariadb
 from aisexec.services.failover.amf.table.elections import Cause, Election, elect, runs
 from aisexec.services.failover.amf.table.failures import start_failure
 from aisexec.services.failover.amf.table.last_position import (
@@ -281,12 +281,12 @@ def _list_replicas(service: ServiceFacts, units: Iterable[Unit], last_primary: i
 class _Loss(NamedTuple):
     """What a forced promotion gives up. It does not wait for the relay log, so only applied writes count."""
 
+    unknown: int
+    """The number of positions that do not compare with the replica's, and so are in neither count."""
     of_primary: int
     """The known writes of the primary that the replica lacks, in the unit of the database's distances."""
     of_any: int
     """The same for the writes of any server, even one that has diverged."""
-    is_known: bool
-    """False if some position does not compare with the replica's."""
 
 
 def _ready_replicas(service: ServiceFacts) -> list[Unit]:
@@ -303,13 +303,13 @@ def forced_promotions(service: ServiceFacts, units: Sequence[Unit], *given: Cond
     """
     table = service.table
     losses = _losses(service)
-    known = {number: loss.of_primary for number, loss in losses.items() if loss.is_known}
+    known = {number: loss.of_primary for number, loss in losses.items() if not loss.unknown}
     needs_comparison = any(unit.number not in known for unit in units) and (len(units) > 1 or not given)
 
     def rank(unit: Unit) -> tuple[object, ...]:
         is_stale = table.data_state(service.group, unit.nodeid) is not DataState.CURRENT
         is_last = unit.nodeid == table.replica_record(service.group).primary
-        return unit.number not in losses, losses.get(unit.number, ())[:2], is_stale, not is_last
+        return unit.number not in losses, losses.get(unit.number, ()), is_stale, not is_last
 
     advice = NO_ADVICE
     for unit in sorted(units, key=rank)[:NAMED_MAX]:
@@ -334,21 +334,26 @@ def _losses(service: ServiceFacts) -> dict[int, _Loss]:
     states = {unit.number: state for unit in running if (state := reported(table, unit))}
     lacking = mariadb.lacking if is_mariadb else REDIS.distance
     received = [state.received for state in states.values()]
-    of_primary = _primarys_positions(service, {number: state.received for number, state in states.items()})
+    of_primary = _primarys_positions(service, states)
     losses = {}
     for number, state in states.items():
         counts = {goal: lacking(state.applied, goal) for goal in (*of_primary, *received)}
         most = max(counts[goal] or 0 for goal in (*of_primary, state.received))
-        losses[number] = _Loss(most, max(one or 0 for one in counts.values()), None not in counts.values())
+        of_any = max(one or 0 for one in counts.values())
+        losses[number] = _Loss(list(counts.values()).count(None), most, of_any)
     return losses
 
 
-def _primarys_positions(service: ServiceFacts, received: dict[int, str]) -> list[str]:
+def _primarys_positions(service: ServiceFacts, states: dict[int, ServerState]) -> list[str]:
     """Return the known positions, except those that contradict a more reliable one."""
     table = service.table
     is_mariadb = table.chooses_primary(service.group)
     current = table.replica_record(service.group).current
-    of_current = [received.get(unit.number) for unit in service.units if unit.nodeid in current]
+    of_current = [states.get(unit.number) for unit in service.units if unit.nodeid in current]
+    # A replica that has diverged has an error before the primary can make it stale.
+    sound = [state.received for state in of_current if state and not state.error]
+    failed = [state.received for state in of_current if state and state.error]
+    of_all = [state.received for state in states.values()]
     stored = [bounds.at_most for unit in service.units if (bounds := stale_position(table, unit))]
 
     def contradicts(position: str, other: str) -> bool:
@@ -357,6 +362,6 @@ def _primarys_positions(service: ServiceFacts, received: dict[int, str]) -> list
         return REDIS.compare(position, other) is Order.DIVERGED
 
     found: list[str] = []
-    for positions in [last_position(table, service.group)], of_current, stored, received.values():
+    for positions in [last_position(table, service.group)], sound, failed, stored, of_all:
         found += [one for one in positions if one and not any(contradicts(one, other) for other in found)]
     return found
