@@ -132,6 +132,18 @@ def test_replica_that_still_receives_gets_a_planned_move(agent):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.parametrize("delay", [0, *map(variant, range(1, 10))])
+def test_idle_redis_whose_replica_answers_over_another_link_gets_a_planned_move(delay):
+    with busy("redis") as cluster:
+        cluster.stop_writer()
+        cluster.run(delay)
+        starts = cluster["node1"].starts
+        set_carrier(cluster, "node1", is_up=False)
+        assert fails_over(cluster)
+        assert (cluster["node1"].runs, cluster["node1"].starts) == (True, starts)
+        assert not cluster.lost_rows()
+
+
 @mostly_mariadb
 def test_replica_that_receives_slowly_is_awaited(agent):
     with busy(agent) as cluster:

@@ -170,6 +170,11 @@ class Database(ABC):
         found = (node.databases.get((self.agent, self.port)) for node in self.node.peers.values())
         return {server.name: server for server in found if isinstance(server, type(self))}
 
+    @property
+    def silent_for(self) -> float:
+        """The seconds since a packet has last passed between this replica and its source."""
+        return self.node.now - self._heard_at
+
     def replicas(self) -> list[Self]:
         """Return the servers that have a connection to this one."""
         return [one for one in self.servers().values() if one.is_connected and one.source == self.name]

@@ -117,12 +117,17 @@ def _slave_status(server: MariaDb) -> list[object]:
     return [columns.get(place, "") for place in range(SLAVE_STATUS_COLUMNS)]
 
 
+def _replica_line(replica: Redis) -> str:
+    return f"ip={replica.name},port=6379,state=online,offset={replica.offset},lag={int(replica.silent_for)}"
+
+
 def _info(server: Redis) -> str:
     link = {"master_host": server.source, "master_link_status": "up" if server.is_connected else "down"}
     fields = {
         "run_id": f"{server.node.nodeid:08x}{server.starts:032x}",
         "role": "master" if server.is_writable else "slave",
         **({} if server.is_writable else link),
+        **{f"slave{place}": _replica_line(one) for place, one in enumerate(server.replicas())},
         "master_replid": server.history,
         "master_replid2": server.previous_history or "0" * 40,
         "master_repl_offset": server.offset,

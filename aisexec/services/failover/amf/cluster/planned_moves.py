@@ -314,9 +314,11 @@ class PlannedMoves:
         current = table.replica_record(group).current
         others = (table.cluster.units[number] for number in group.units if number != primary.number)
         replicas = [target, *(other for other in others if other.nodeid in current or reported(table, other))]
-        # A Redis replica that gets nothing seems caught up only until its primary's next ping.
-        has_caught_up = catch_up.advance([target]) is Progress.CAUGHT_UP and not is_redis(primary)
-        if not has_caught_up and catch_up.silence(replicas) >= CUT_OFF_TIME:
+        has_caught_up = catch_up.advance([target]) is Progress.CAUGHT_UP
+        is_silent = catch_up.silence(replicas) >= CUT_OFF_TIME
+        if is_redis(primary):  # a cut-off replica seems caught up only until the next ping
+            has_caught_up &= is_silent and self._local.runners[primary.number].unit.position.hears_replicas
+        if is_silent and not has_caught_up:
             move.since_link_loss = None
             self._fail(primary)
         elif has_caught_up or catch_up.has_advanced(target):

@@ -44,6 +44,10 @@ _REFUSAL: Final = re.compile(r"^(?:AUTH failed|NOAUTH|NOPERM|ERR|BUSY|Could not 
 _BUSY: Final = re.compile(r"\bBUSY |max number of clients|reset by peer|closed the connection|Broken pipe")
 """A script runs, or the server is full. The client may then notice only that its connection is closed."""
 _COUNT: Final = re.compile(r"^(connected_clients|connected_slaves|maxclients):([0-9]{1,10})\b", re.MULTILINE)
+_SILENCE: Final = re.compile(r"^slave[0-9]+:.*,lag=([0-9]{1,10})\b", re.MULTILINE)
+
+SILENCE_MAX: Final = 2
+"""The most whole seconds since the last acknowledgement of a connected replica. It sends one per second."""
 
 FULL_SHARE: Final = 0.9
 """The share of `maxclients` from which a server counts as full, because its clients come and go."""
@@ -106,6 +110,11 @@ def is_busy(output: str) -> bool:
     counts = {name: int(count) for name, count in _COUNT.findall(output)}
     limit = counts.pop("maxclients", inf)
     return sum(counts.values()) >= FULL_SHARE * limit or _BUSY.search(output) is not None
+
+
+def hears_replicas(output: str) -> bool:
+    """Return True if the output of the query lists replicas, and each has just sent an acknowledgement."""
+    return max(map(int, _SILENCE.findall(output)), default=inf) <= SILENCE_MAX
 
 
 DATABASE: Final = Database(

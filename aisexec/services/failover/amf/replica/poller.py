@@ -29,6 +29,7 @@ from aisexec.services.failover.amf.positions import (
     database_of,
     mariadb,
     queried_database,
+    redis,
 )
 from aisexec.services.failover.amf.positions.types import detail
 from aisexec.totem.types import LOG_WARNING
@@ -114,6 +115,8 @@ class Poller:
         """When the server last answered a query, or as a primary was seen to send a replica new writes."""
         self._is_busy = False
         """True if the latest query has found the server busy."""
+        self.hears_replicas = False
+        """True if the latest query has shown a Redis primary whose replicas all have a working link to it."""
         self._asked_about = 0
         self._excuse_logged_at = self._may_stop_receiving_at = -inf
 
@@ -267,6 +270,7 @@ class Poller:
         database = queried_database(replica)
         assert database is not None
         self._is_busy = database.is_busy(result.output)
+        self.hears_replicas = redis.hears_replicas(result.output)
         if result.status:
             self._uses_other_login ^= database.is_login_refused(result.output)
             problem = f"the query {describe_failure(result)}"
