@@ -91,3 +91,15 @@ def test_script_may_block_redis_for_a_limited_time():
         agents.act = act
         assert not cluster.wait(lambda: not server.is_primary, REDIS_BUSY_MAX - 5)
         assert cluster.wait(lambda: not server.is_primary, 30)
+
+
+@pytest.mark.tier("all")
+def test_replica_that_does_not_follow_a_full_primary_becomes_stale():
+    with databases(3) as cluster:
+        cluster.start_writer()
+        cluster["node1"].query_error = "Too many connections"
+        fail_checks(cluster, "node1")
+        cluster.run(3)
+        cluster["node3"].link = Link.REFUSED
+        assert cluster.wait(lambda: cluster.current() == ["node1", "node2"], 20)
+        assert cluster.primary == "node1"

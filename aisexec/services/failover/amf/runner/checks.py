@@ -67,7 +67,7 @@ class Checks:
         self._began_at: dict[str, float] = {}
         """When each component's latest check began."""
         self.passed_at: dict[str, float] = {}
-        """When the latest check that each component has passed began."""
+        """When the latest check that each component has passed began, or a busy server last served."""
         self._failing_since: dict[str, float] = {}
         """When the first of an AMF-aware component's consecutive failed checks began, counted or not."""
 
@@ -224,7 +224,11 @@ class Checks:
         if not problem:
             self.passed_at[component.name] = self._began_at[component.name]
             self._failing_since.pop(component.name, None)
-        elif self._position.excuses(component, event) or self._may_have_waited_for_ring(component):
+        elif self._position.excuses(component, event):
+            self.passed_at[component.name] = min(self._began_at[component.name], self._position.served_at)
+            self.schedule(component)
+            return None
+        elif self._may_have_waited_for_ring(component):
             self.schedule(component)
             return None
         if self.count(component, problem):
