@@ -230,6 +230,7 @@ def test_nothing_moves_without_a_safe_successor_unless_it_is_forced(agent, fault
             assert_recovers(cluster)
             return
         assert PROMOTE in cluster.text("service move db node2")
+        assert PROMOTE in cluster.text()
         watch_for_two_primaries(cluster)
         command = cluster.aisctl(PROMOTE)
         assert command.status == 0, command.errors

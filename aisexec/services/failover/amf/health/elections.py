@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.positions import MARIADB, REDIS, Order, ServerState, mariadb
 from aisexec.services.failover.amf.table.elections import Cause, Election, elect, runs
 from aisexec.services.failover.amf.table.failures import start_failure
+from aisexec.services.failover.amf.table.fitness import has_lost_link
 from aisexec.services.failover.amf.table.last_position import (
     has_backlog,
     includes,
@@ -296,6 +297,13 @@ def _ready_replicas(service: ServiceFacts) -> list[Unit]:
     return [unit for unit in able if not (table.is_stalled(unit) or table.lacks_disk_for_promotion(unit))]
 
 
+def instead_of_cut_off(service: ServiceFacts, primary: Unit) -> Advice:
+    """Return the promotions that replace a primary without a link, or no advice for any other unit."""
+    if not (has_lost_link(service.table, primary) and uses_positions(service.table, service.group)):
+        return NO_ADVICE
+    return forced_promotions(service, _ready_replicas(service), Condition(Fact.DATA_LOST, (primary.node,)))
+
+
 def forced_promotions(service: ServiceFacts, units: Sequence[Unit], *given: Condition) -> Advice:
     """Return the promotions that override the record and the scores, with the one that loses least first.
 
@@ -353,6 +361,7 @@ def _primarys_positions(service: ServiceFacts, states: dict[int, ServerState]) -
     # A replica that has diverged has an error before the primary can make it stale.
     sound = [state.received for state in of_current if state and not state.error]
     failed = [state.received for state in of_current if state and state.error]
+    running = [state.received for unit in service.active if (state := reported(table, unit))]
     of_all = [state.received for state in states.values()]
     stored = [bounds.at_most for unit in service.units if (bounds := stale_position(table, unit))]
 
@@ -362,6 +371,6 @@ def _primarys_positions(service: ServiceFacts, states: dict[int, ServerState]) -
         return REDIS.compare(position, other) is Order.DIVERGED
 
     found: list[str] = []
-    for positions in [last_position(table, service.group)], sound, failed, stored, of_all:
+    for positions in [last_position(table, service.group), *running], sound, failed, stored, of_all:
         found += [one for one in positions if one and not any(contradicts(one, other) for other in found)]
     return found

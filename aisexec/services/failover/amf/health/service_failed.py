@@ -13,6 +13,7 @@ from aisexec.services.failover.amf.health.elections import (
     awaits_receipt,
     awaits_score,
     forced_promotions,
+    instead_of_cut_off,
 )
 from aisexec.services.failover.amf.health.nodes import end_maintenance
 from aisexec.services.failover.amf.health.progress import are_dependencies_coming
@@ -363,5 +364,6 @@ def _outage(service: ServiceFacts, unit: Unit) -> Verdict | None:
     fitness = table.fitness.get(unit.number, FIT)
     if fitness.shortfall is Shortfall.LINK:
         reason = f"Its virtual IP on {unit.label} is unreachable: {fitness.reason}."
-        return Verdict(Health.FAILED, reason, repair_shortfall(Shortfall.LINK, unit.label))
+        advice = repair_shortfall(Shortfall.LINK, unit.label) | instead_of_cut_off(service, unit)
+        return Verdict(Health.FAILED, reason, advice)
     return None
