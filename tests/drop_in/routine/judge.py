@@ -145,6 +145,9 @@ class Judge:
 
         wait_until(follow, RECOVERY_MAX, self._database.evidence, poll=1.0)
 
+    def _was_killed(self, name):
+        return time.monotonic() - self._database.killed_at[name] < RESTART_LOOP
+
     def _take(self, step):
         """Take a step as an operator who trusts the status, and so does not check its conditions."""
         running = self._servers.running()
@@ -162,6 +165,8 @@ class Judge:
                     self._database.replace_data(name)
             case "remove_cause" if "check " in step["subject"]:
                 pass  # The judge has broken nothing that it could find.
+            case "remove_cause" if not step["subject"] and all(map(self._was_killed, step["nodes"])):
+                pass  # The cause was the judge's own kill.
             case _:
                 raise AssertionError(f"the judge cannot take the step {step}\n{self._database.evidence()}")
 
