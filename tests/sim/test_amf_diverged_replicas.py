@@ -8,7 +8,9 @@ from aisexec.services.failover.amf.replica.poller import Poller
 from aisexec.services.failover.amf.table.positions import stale_key
 from aisexec_ipc.status.advice import Fact
 from aisexec_ipc.status.health import Health
+from aisexec_tools.sim.cluster.agents import META, notification_of
 from aisexec_tools.sim.cluster.database import Link
+from aisexec_tools.sim.cluster.software import Software
 from tests.harness.shared.sim.databases import databases
 
 pytestmark = pytest.mark.tier("ci")
@@ -80,6 +82,26 @@ def test_diverged_replica_stops_acknowledging_beside_a_sound_one():
         cluster.play("run 2", "power-off node1")
         assert cluster.wait_for_primary() == "node3"
         assert not cluster.lost_rows()
+
+
+@pytest.mark.tier("all")
+def test_status_advises_a_new_copy_for_a_diverged_replica_after_a_move(monkeypatch):
+    """The real agent's post-promote fails on such a replica, and a restart would not help."""
+    usual = Software._run
+
+    def run(software, process):
+        is_diverged = process.env.get(f"{META}on_node") == "node2"
+        if is_diverged and process.argv[-1] == "notify" and notification_of(process.env) == "post-promote":
+            return process.finish(0.0, 1, "")
+        return usual(software, process)
+
+    with databases(3) as cluster:
+        diverge(cluster, "node2", 3)
+        monkeypatch.setattr(Software, "_run", run)
+        cluster.play("aisctl service move db node3")
+        for seconds in (5, 20):
+            cluster.run(seconds)
+            assert "a copy of the primary's" in cluster.health().advice.steps[0].subject
 
 
 @pytest.mark.tier("all")

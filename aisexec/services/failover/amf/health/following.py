@@ -27,6 +27,8 @@ from aisexec_ipc.structure import NamedTuple
 HOOK: Final = 'on_active = mariadb -e "set global innodb_flush_log_at_trx_commit = 3"'
 """The line of the manual's recipe that makes a MariaDB primary write each commit to its disk."""
 
+REBUILD: Final = "save the writes that only the replica has, and replace its data by a copy of the primary's"
+
 
 class Cause(NamedTuple):
     """What is wrong with one server. The text follows "On NODE,"."""
@@ -45,6 +47,13 @@ def following_problem(table: Table, unit: Unit) -> str:
     return replica_cause(table, unit).text if uses_positions(table, table.cluster.groups[unit.group]) else ""
 
 
+def has_diverged(table: Table, unit: Unit) -> bool:
+    """Return True if a MariaDB replica has writes that the primary lacks. Its agent's notify then fails."""
+    primary = primary_of(table, table.cluster.groups[unit.group]) if _is_mariadb(unit) else None
+    report = None if primary is None or reported(table, unit) is None else report_of(table, primary)
+    return report is not None and unit.nodeid in report.diverged
+
+
 def replica_cause(table: Table, unit: Unit) -> Cause:
     """Return what is wrong with a member's replica beside a primary."""
     group = table.cluster.groups[unit.group]
@@ -55,13 +64,11 @@ def replica_cause(table: Table, unit: Unit) -> Cause:
     state = reported(table, unit)
     if report is None or state is None:
         return _unknown_position(table, unit) if uses_positions(table, group) else NO_CAUSE
-    of_primary = report_of(table, primary)
-    if of_primary is not None and unit.nodeid in of_primary.diverged and _is_mariadb(unit):
-        rebuild = "save the writes that only the replica has, and replace its data by a copy of the primary's"
+    if has_diverged(table, unit):
         text = f"its replica has diverged: it has writes that the primary on {primary.label} lacks"
         if state.is_following and not state.is_applying:
             text += ", and still acknowledges writes that it cannot apply"
-        return Cause(text, _fix(unit, rebuild))
+        return Cause(text, _fix(unit, REBUILD))
     has_work = state.is_following or state.applied != state.received
     if not is_redis(unit) and has_work and not state.is_applying:
         # With GTIDs, a restart of the server or of both threads discards the relay log.
@@ -78,6 +85,18 @@ def replica_cause(table: Table, unit: Unit) -> Cause:
         text = f"its replica lacks writes that the primary on {primary.label} had {report.lag} s ago"
         return Cause(text, Advice.of(_check_link(unit, primary)))
     return NO_CAUSE
+
+
+def failed_start_advice(table: Table, unit: Unit) -> str:
+    """Return what to do if a stale MariaDB replica does not start beside a primary, or else "".
+
+    A new primary refuses a replica that has diverged. The agent then stops it, so its position is unknown.
+    """
+    group = table.cluster.groups[unit.group]
+    if not (_is_mariadb(unit) and unit.number in table.start_failures and primary_of(table, group)):
+        return ""
+    is_stale = table.data_state(group, unit.nodeid) is DataState.STALE
+    return f"remove the cause; after MariaDB's error 1236, {REBUILD}" if is_stale else ""
 
 
 def primary_cause(table: Table, unit: Unit) -> Cause:

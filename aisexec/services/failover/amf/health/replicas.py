@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.failover.amf.health.following import following_problem, replica_cause
+from aisexec.services.failover.amf.health.following import following_problem, has_diverged, replica_cause
 from aisexec.services.failover.amf.messages import TroubleCause
 from aisexec.services.failover.amf.table.positions import report_of
 from aisexec.services.failover.amf.table.promotions import awaits_notification
@@ -40,10 +40,11 @@ def is_barred(table: Table, unit: Unit) -> bool:
 def replica_problem(table: Table, unit: Unit) -> str:
     """Return why a unit's replica could not be promoted now, or "" if it could."""
     group = table.cluster.groups[unit.group]
-    if awaits_notification(table, unit) and table.data_state(group, unit.nodeid) is DataState.STALE:
+    is_late = awaits_notification(table, unit) and not has_diverged(table, unit)
+    if is_late and table.data_state(group, unit.nodeid) is DataState.STALE:
         return NOT_NOTIFIED
     if is_standby(table, unit) and not is_barred(table, unit) and (problem := following_problem(table, unit)):
-        return NOT_NOTIFIED if awaits_notification(table, unit) else with_staleness(table, unit, problem)
+        return NOT_NOTIFIED if is_late else with_staleness(table, unit, problem)
     if unit.number in (table.scores(group) or ()):
         return ""
     if is_barred(table, unit):
@@ -67,7 +68,7 @@ def repair_replica(table: Table, unit: Unit) -> Advice:
     if table.lacks_disk_for_promotion(unit):
         return Advice.of(act(Act.REPAIR_DISK, unit.label))
     is_late = has_trouble(table, unit, TroubleCause.NOT_FOLLOWING) or awaits_notification(table, unit)
-    if unit.replica is None or not (is_late or is_barred(table, unit)):
+    if unit.replica is None or has_diverged(table, unit) or not (is_late or is_barred(table, unit)):
         return replica_cause(table, unit).advice if is_standby(table, unit) else NO_ADVICE
     read = read_database_log(unit)
     restart = aisctl("service", "restart", f"{table.cluster.groups[unit.group].label}/{unit.label}")

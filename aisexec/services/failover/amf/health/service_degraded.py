@@ -6,7 +6,12 @@ from typing import Final
 
 from aisexec.config.types.cluster import Redundancy, Unit
 from aisexec.config.types.disks import DISK_REMEDY
-from aisexec.services.failover.amf.health.following import primary_cause, replica_cause, unknown_primary
+from aisexec.services.failover.amf.health.following import (
+    has_diverged,
+    primary_cause,
+    replica_cause,
+    unknown_primary,
+)
 from aisexec.services.failover.amf.health.nodes import end_maintenance
 from aisexec.services.failover.amf.health.replicas import (
     NOT_NOTIFIED,
@@ -204,7 +209,8 @@ def _faulty_unit(service: ServiceFacts) -> Verdict | None:
         if fault := table.units[unit.number].fault or start_failure(table, unit.number):
             reason = f"It has failed on {unit.label}: {fault}."
             return Verdict(Health.DEGRADED, reason, clear_unit(table, unit))
-        if trouble := table.troubles.get(unit.number):
+        trouble = table.troubles.get(unit.number)
+        if trouble and not (is_standby(table, unit) and has_diverged(table, unit)):  # that is the cause
             advice = repair_replica(table, unit) or _advice_for_trouble(service, trouble.cause)
             return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", advice)
     # A current fault on any node matters more than a count of past failures.
@@ -227,7 +233,7 @@ def _changing_roles(service: ServiceFacts) -> Verdict | None:
 def _unnotified(service: ServiceFacts) -> Verdict | None:
     """Return a verdict while a replica's notification runs. After FOLLOW_TIME, its node reports a trouble."""
     for unit in service.present:
-        if awaits_notification(service.table, unit):
+        if awaits_notification(service.table, unit) and not has_diverged(service.table, unit):
             reason = f"On {unit.label}, {NOT_NOTIFIED}."
             return Verdict(Health.DEGRADED, reason, service.why, in_transition=True)
     return None

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.health.following import failed_start_advice
 from aisexec.services.failover.amf.health.nodes import SAME_DEFINITIONS, clear_node, end_maintenance
 from aisexec.services.failover.amf.health.replicas import repair_replica, replica_problem
 from aisexec.services.failover.amf.health.view import View
@@ -104,7 +105,8 @@ def repair_shortfall(shortfall: Shortfall, *names: str) -> Advice:
 def clear_unit(table: Table, unit: Unit) -> Advice:
     """Return the advice for a service that has failed on a node."""
     target = f"{table.cluster.groups[unit.group].label}/{unit.label}"
-    return Advice.of(act(Act.REMOVE_CAUSE, unit.label), aisctl("service", "clear", target))
+    cause = act(Act.REMOVE_CAUSE, unit.label, subject=failed_start_advice(table, unit))
+    return Advice.of(cause, aisctl("service", "clear", target))
 
 
 def remedy(view: View, units: Iterable[Unit]) -> Advice:
