@@ -9,6 +9,7 @@ from tests.drop_in.mariadb import Database
 from tests.drop_in.redis_replicas import CLIENT, Redis
 from tests.drop_in.writer import USER
 from tests.drop_in.year.servers import PAIR
+from tests.harness.wait import wait_until
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(900)]
 
@@ -45,15 +46,25 @@ def test_mariadb_keeps_running_with_a_full_pool_and_admits_root(tmp_path):
         primary.run(POOL)
         database.wait(lambda: "1040" in primary.call(f"mariadb -u {USER} -e 'do 1'")[1])
 
-        # The pause ends the kept client, and the pool takes its connection.
-        primary.run(f"kill -STOP {pid.strip()}; sleep 2.5; kill -CONT {pid.strip()}")
+        # The pause ends the kept client, and the pool usually takes its connection.
+        pause = f"kill -STOP {pid.strip()}; sleep 2.5; kill -CONT {pid.strip()}"
+        primary.run(pause)
         logins = logins_of_root(SILENCE_MAX + 5)
         assert sum(logins) > len(logins) / 2
 
         # Neither the agent nor the query gets in, but the replica receives.
         primary.run(f"systemd-run --collect --slice pool {ADMINISTRATOR}")
         database.wait(lambda: "has no free connection" in primary.run("journalctl --no-pager -t aisexec"))
-        logins_of_root(SILENCE_MAX + 8)
+
+        def has_lost_its_query():
+            """The query's next client can be faster than the pool, and then keeps an ordinary connection."""
+            logins_of_root(SILENCE_MAX + 8)
+            if database.aisctl("status")[0] != 0:
+                return True
+            primary.run(pause)
+            return False
+
+        wait_until(has_lost_its_query, 300, database.evidence)
         database.await_status("db: degraded", "1040")
 
         primary.run("systemctl stop pool.slice")
