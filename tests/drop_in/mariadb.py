@@ -104,6 +104,7 @@ class Database(Replicated):
         self.servers[replica].run(start, TIMEOUT)
         meanwhile()
         self.servers[replica].run(f"cd /root\n{dump}{rest}", TIMEOUT)
+        self.order(f"service clear db/{replica}")
         self.settle()
         self.servers[replica].run("rm -r /root/dump.sql /var/lib/mysql.old")
 
