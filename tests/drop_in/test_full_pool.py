@@ -9,7 +9,6 @@ from tests.drop_in.mariadb import Database
 from tests.drop_in.redis_replicas import CLIENT, Redis
 from tests.drop_in.writer import USER
 from tests.drop_in.year.servers import PAIR
-from tests.harness.wait import wait_until
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(900)]
 
@@ -46,25 +45,17 @@ def test_mariadb_keeps_running_with_a_full_pool_and_admits_root(tmp_path):
         primary.run(POOL)
         database.wait(lambda: "1040" in primary.call(f"mariadb -u {USER} -e 'do 1'")[1])
 
-        # The pause ends the kept client, and the pool usually takes its connection.
-        pause = f"kill -STOP {pid.strip()}; sleep 2.5; kill -CONT {pid.strip()}"
-        primary.run(pause)
+        # The pause ends the kept client. With a lower limit, its successor cannot win that connection back.
+        lower = f"mariadb -e 'set global max_connections = {CONNECTIONS - 1}'"
+        database.wait(lambda: primary.call(lower)[0] == 0)
+        primary.run(f"kill -STOP {pid.strip()}; sleep 2.5; kill -CONT {pid.strip()}")
         logins = logins_of_root(SILENCE_MAX + 5)
         assert sum(logins) > len(logins) / 2
 
         # Neither the agent nor the query gets in, but the replica receives.
         primary.run(f"systemd-run --collect --slice pool {ADMINISTRATOR}")
         database.wait(lambda: "has no free connection" in primary.run("journalctl --no-pager -t aisexec"))
-
-        def has_lost_its_query():
-            """The query's next client can be faster than the pool, and then keeps an ordinary connection."""
-            logins_of_root(SILENCE_MAX + 8)
-            if database.aisctl("status")[0] != 0:
-                return True
-            primary.run(pause)
-            return False
-
-        wait_until(has_lost_its_query, 300, database.evidence)
+        logins_of_root(SILENCE_MAX + 8)
         database.await_status("db: degraded", "1040")
 
         primary.run("systemctl stop pool.slice")
