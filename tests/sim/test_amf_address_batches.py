@@ -126,6 +126,7 @@ EDITS = {
 }
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("is_adopted", [False, True])
 @pytest.mark.parametrize("edit", EDITS)
 def test_edit_leaves_the_other_addresses_alone(edit, is_adopted):

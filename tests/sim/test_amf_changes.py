@@ -98,6 +98,7 @@ CASES = {
 }  # fmt: skip
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("old", "new", "expected", "reason"), CASES.values(), ids=CASES)
 def test_change_does_what_its_preview_says_and_survives_a_daemon_restart(old, new, expected, reason):
     cluster = running(old)

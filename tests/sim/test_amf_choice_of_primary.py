@@ -98,6 +98,7 @@ def test_service_returns_with_quorum_while_a_stale_node_stays_off(end):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("count", [2, 3])
 def test_healthy_service_moves(count):
     with databases(count) as cluster:
@@ -194,6 +195,7 @@ def test_restart_of_the_replicas_daemon_is_no_restart_of_its_server():
         assert cluster.wait_for_primary()
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("returns", [True, False])
 def test_restarted_replicas_wait_for_the_last_primary(returns):
     with databases(3) as cluster:

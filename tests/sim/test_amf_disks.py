@@ -183,6 +183,7 @@ def test_cluster_that_restarts_without_a_node_waits_even_with_a_watchdog(keys):
     assert cluster.runs("files", "alpha", within=1)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("restart", ["", "upgrade", "kill"])
 def test_service_moves_after_a_spare_node_is_lost(restart):
     cluster = started(nodes=5)
@@ -208,6 +209,7 @@ def test_holder_keeps_the_service_through_a_restart_of_its_daemon():
     assert cluster.runs("files", "beta", within=1)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("keys", "resumes"), [({}, True), (WATCHDOG, False)])
 def test_last_holder_resumes_after_a_loss_of_quorum_unless_it_could_be_replaced(keys, resumes):
     cluster = started(keys=keys)

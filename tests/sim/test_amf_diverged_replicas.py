@@ -45,6 +45,7 @@ def promotions(cluster):
 # A write on a replica.
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("seconds", [10, 0.3], ids=["stale", "still current"])
 @pytest.mark.parametrize("end", ["power-off node1", "crash node1 db", "aisctl service move db node3"])
 def test_diverged_replica_blocks_nothing(end, seconds):
@@ -112,6 +113,7 @@ def test_diverged_replica_of_a_pair_does_not_make_the_primary_wait():
         assert cluster["node2"].io_runs
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("has_relay_log", [False, True], ids=["stored now", "stored by 2.0.0"])
 def test_stored_position_of_a_diverged_replica_blocks_nothing(has_relay_log):
     with databases(3) as cluster:
@@ -143,6 +145,7 @@ def test_diverged_replica_blocks_beside_the_previous_release_and_is_not_advised_
 # A dump that sets gtid_slave_pos.
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("end", ["power-off node1", "aisctl service move db node2"])
 def test_domain_that_no_server_has_logged_is_ignored(end):
     with databases(2) as cluster:

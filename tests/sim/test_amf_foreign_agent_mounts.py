@@ -48,6 +48,7 @@ def is_started(cluster, step):
     return any(one.workloads for one in kernels)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("step", "source", "kind"), DISKS)
 def test_disk_that_is_moved_in_maintenance_is_not_mounted_twice(step, source, kind):
     cluster = started(step)

@@ -180,6 +180,7 @@ def test_wait_for_an_unmount_outlasts(interrupt):
     assert cluster.wait(lambda: cluster.running("db"), 2 * RETRY)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("way", ["shutdown", "cut"])
 @pytest.mark.parametrize("is_restarted", [False, True])
 def test_mount_of_an_absent_node_counts_until_that_is_confirmed_off(way, is_restarted):
@@ -255,6 +256,7 @@ def test_later_mount_is_only_reported_and_a_failover_waits_for_it():
     assert cluster.runs("db", "beta", within=RETRY)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("entity", ["alpha", "db"])
 @pytest.mark.parametrize("seconds", [0.1, NOTICE], ids=["before the next lookup", "after it"])
 def test_disk_that_is_moved_by_hand_in_maintenance_is_not_mounted_twice(entity, seconds):

@@ -80,6 +80,7 @@ CASES = {
 }
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("case", CASES)
 def test_replica_stops_after_the_demotion_and_its_notifications(world, case):
     inherit(world, **CASES[case])

@@ -52,6 +52,7 @@ def begin_shutdown(cluster, name="node1"):
 # After a loss.
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("is_parallel", [False, True])
 @pytest.mark.parametrize("event", ["power-off node1", "shut-down node1"])
 def test_lock_on_the_replica_delays_the_failover_and_loses_no_row(event, is_parallel):
@@ -199,6 +200,7 @@ def test_shutdown_waits_while_the_replica_gains(agent):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("agent", AGENTS)
 @pytest.mark.parametrize(
     ("link", "limit"), [(Link.UP, RECEIPT_WAIT_MAX), (Link.SILENT, GAIN_WAIT_MAX), (Link.REFUSED, 1)]
@@ -245,6 +247,7 @@ def test_replica_that_did_not_answer_is_compared_with_the_last_position_later(ag
         assert cluster.wait_for_primary(5) == "node2"
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("agent", AGENTS)
 def test_primary_that_loses_power_during_its_wait_is_still_awaited(agent):
     with databases(2, agent) as cluster:
@@ -326,6 +329,7 @@ def begin_demotion(cluster, command):
     cluster.play(f"aisctl {command} --no-wait", "until node1 pre-demote")
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("agent", AGENTS)
 @pytest.mark.parametrize("command", ["service move db node2", "node standby node1"])
 @pytest.mark.parametrize("fault", ["query", "kill-daemon", "restart-daemon"])

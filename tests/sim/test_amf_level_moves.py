@@ -51,6 +51,7 @@ def assert_refused(cluster, line, cause):
     assert not cluster.table().admin
 
 
+@pytest.mark.tier("all", after=1)
 @agents
 @commands
 @pytest.mark.parametrize("count", [2, 3])
@@ -106,6 +107,7 @@ def test_move_to_a_replica_that_does_not_gain_is_refused(line):
         assert_refused(cluster, line, "does not gain")
 
 
+@pytest.mark.tier("all", after=1)
 @commands
 @pytest.mark.parametrize("name", ["node1", "node2"])
 @pytest.mark.parametrize(("fault", "value"), [("query_time", inf), ("query_error", "Access denied")])
@@ -121,6 +123,7 @@ def with_backlog(cluster, seconds):
     cluster.start_writer(10)
 
 
+@pytest.mark.tier("all", after=1)
 @commands
 def test_primary_serves_until_the_replica_has_applied_its_backlog(line):
     with databases() as cluster:
@@ -170,6 +173,7 @@ def assert_went_back(cluster, line):
     return command
 
 
+@pytest.mark.tier("all", after=1)
 @commands
 @pytest.mark.parametrize("is_parallel", [False, True])
 def test_move_goes_back_if_the_target_stops_applying(line, is_parallel):
@@ -190,6 +194,7 @@ def test_move_goes_back_if_the_target_stops_applying(line, is_parallel):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all", after=1)
 @agents
 @commands
 def test_move_goes_back_if_the_link_breaks_at_the_demotion(agent, line):
@@ -229,6 +234,7 @@ def test_standby_goes_back_after_a_restart_of_a_daemon(name):
         assert "move abandoned" in cluster.text("service history db")
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("agent", "delay"),
     [("mariadb", 0), ("mariadb", 3), ("redis", 0), ("redis", 40)],  # Redis's scores choose until it is stale
@@ -274,6 +280,7 @@ def test_failback_waits_until_the_target_is_nearly_level():
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 def test_failback_that_has_gone_back_is_not_repeated_at_once():
     with databases(lines=FAILBACK) as cluster:
         away_from_home(cluster)
@@ -300,6 +307,7 @@ def test_primary_that_fails_too_often_is_not_held():
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all", after=1)
 @agents
 @pytest.mark.parametrize("line", ["service restart db --rolling", "node standby node1 --rolling"])
 def test_rolling_commands_move_the_primary(agent, line):

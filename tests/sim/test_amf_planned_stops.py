@@ -96,6 +96,7 @@ def test_daemon_restart_between_the_stop_and_the_start_of_a_change_moves_nothing
     assert runs_on(cluster) == ["alpha"]
 
 
+@pytest.mark.tier("all")
 def test_shutdown_waits_for_the_units_own_timeout():
     cluster, unit = start(needs=150.0)
     shut_down(cluster)

@@ -35,6 +35,7 @@ def test_server_is_asked_every_two_seconds_whatever_the_monitors_interval(agent)
         assert unit_on(cluster, "node2").position.state.is_following
 
 
+@pytest.mark.tier("all", after=1)
 @each_agent
 @pytest.mark.parametrize("fault", [("query_error", "no access"), ("query_time", inf)], ids=["fails", "hangs"])
 def test_query_without_an_answer_restarts_nothing(agent, fault):

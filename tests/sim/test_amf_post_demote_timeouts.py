@@ -47,6 +47,7 @@ def test_promotion_waits_for_a_repetition_that_ends(world, end):
     assert "promote" in calls(world)
 
 
+@pytest.mark.tier("all")
 def test_status_names_the_wait_and_its_command_ends_it(world):
     lose_primary(world)
     world.entries.clear()

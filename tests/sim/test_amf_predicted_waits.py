@@ -20,6 +20,7 @@ def stop_applying(cluster):
     cluster["node1"].write()
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("fault", "cause"),
     [

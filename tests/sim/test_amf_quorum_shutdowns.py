@@ -415,6 +415,7 @@ def test_wait_ends_when_quorum_is_gone(fault, keys):
     assert not cluster.fence_devices.switched
 
 
+@pytest.mark.tier("all", after=1)
 @fencing
 @pytest.mark.parametrize("lost", ["gamma", "delta"])
 def test_lost_member_ends_the_wait_only_for_its_services(lost, keys):
@@ -478,6 +479,7 @@ def test_wait_ends_with_the_timeout_of_a_stop_that_hangs():
     assert cluster.exits("beta", within=20)
 
 
+@pytest.mark.tier("all", after=1)
 @fencing
 @pytest.mark.parametrize("edit", ["add", "change", "remove"])
 def test_wait_outlasts_a_change_of_amf_conf(edit, keys):
@@ -599,6 +601,7 @@ def test_standby_waits_if_the_active_node_has_no_device():
     cluster.assert_no_harm()
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("quorum", [TWO, QuorumOptions(device=DEVICE)], ids=["two_node", "device"])
 @pytest.mark.parametrize("both", [False, True])
 def test_pair_that_keeps_quorum_does_not_wait(quorum, both):

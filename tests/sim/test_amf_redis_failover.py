@@ -19,6 +19,7 @@ def let_favourite_lag(cluster):
     assert "node2" in cluster.current()
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("query_time", [0, 3])
 @pytest.mark.parametrize("end", ["power-off node1", "crash node1 db"])
 def test_most_advanced_replica_wins_against_a_higher_score(end, query_time):

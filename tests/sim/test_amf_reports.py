@@ -186,6 +186,7 @@ def test_transition_survives_a_disturbance_at_every_step(transition, disturbance
     assert step > 5
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("disturbance", [reload, new_ring])
 @pytest.mark.parametrize(
     ("transition", "nodes", "step"),

@@ -116,6 +116,7 @@ EDITS = {
 }
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("edit", EDITS)
 @pytest.mark.parametrize("note", ["whole", "missing"])
 def test_disk_of_two_services_is_mounted_once_after_its_holder_restarts(edit, note):

@@ -165,6 +165,7 @@ def test_stale_replica_is_not_current_before_it_is_told(told):
     assert not told.is_current(told.old)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("who", ["new", "third"])
 @pytest.mark.parametrize("status", [0, 1])
 def test_what_was_told_outlasts_a_daemon_restart(told, who, status):
@@ -194,6 +195,7 @@ def test_nothing_is_repeated_in_maintenance(told, scope):
     assert len(told.times[told.third]) == 1
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("command", ["move", "standby"])
 @pytest.mark.parametrize("recovers", [True, False])
 def test_planned_move_waits_and_is_then_refused(told, command, recovers):

@@ -147,6 +147,7 @@ def test_start_waits_for_a_busy_disk(end):
     assert cluster.serves_on("beta")
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("then", ["nothing", "restart", "fix"])
 def test_failover_waits_for_a_confirmation(then):
     cluster = Installed().begin()

@@ -130,6 +130,7 @@ def interrupt(kind, fault, at):
             assert (read.answer.error, may_be_gone) == (CsError.NOT_EXIST, True), at
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("kind", ["durable", "plain, two fetchers"])
 def test_transfer_is_interrupted_at_some_steps(kind, fault):

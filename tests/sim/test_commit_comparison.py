@@ -30,6 +30,7 @@ def changed_tree(cache, files):
     return trees.git("write-tree", index=index)
 
 
+@pytest.mark.tier("all")
 def test_moved_test_has_an_equal_trace_and_is_recorded_once(cache, capsys):
     text = (trees.ROOT / TEST_FILE).read_text()
     moved = changed_tree(cache, {TEST_FILE: None, "tests/sim/test_failover.py": text})

@@ -55,6 +55,7 @@ def assert_is_unharmed(cluster, active):
     assert (cluster.running("web"), stops(cluster), cluster.fence_devices.switched) == ([active], [], [])
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("joiner", "active"), [("alpha", "beta"), ("beta", "gamma"), ("gamma", "alpha")])
 def test_service_outlasts_the_slow_join_of_each_node(joiner, active):
     cluster = started(FENCE, web_on(active, joiner))
@@ -74,6 +75,7 @@ def test_service_outlasts_the_slow_join_of_each_node(joiner, active):
     assert cluster.health(active).state is Health.HEALTHY
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("how", ["upgrade", "kill"])
 @pytest.mark.parametrize("active", ["alpha", "gamma"])
 def test_restarted_daemon_renews_the_lease_of_its_guard(active, how):
@@ -85,6 +87,7 @@ def test_restarted_daemon_renews_the_lease_of_its_guard(active, how):
     assert_is_unharmed(cluster, active)
 
 
+@pytest.mark.tier("all")
 def test_node_that_was_cut_off_renews_its_lease_during_the_merge():
     cluster = started(FENCE, web_on("gamma", "alpha"))
     cluster.partition([1, 2], [3])
@@ -157,6 +160,7 @@ def test_node_that_keeps_failing_to_join_does_not_postpone_the_takeover():
     assert (cluster.running("web"), cluster.running("db")) == (["alpha"], ["beta"])
 
 
+@pytest.mark.tier("all")
 def test_node_that_keeps_rebooting_does_not_postpone_the_takeover():
     cluster = started((), web_on("gamma", "alpha") + web_on("beta").replace("web", "db"))
     hold(cluster, "gamma", seconds=1000)
@@ -309,6 +313,7 @@ heal 18
 """
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("joiner", "holder"), [(1, 2), (2, 1)])
 @pytest.mark.parametrize(("nodes", "quorum"), [("1 2 3", ""), ("1 2", "device=1 qnetd=1")])
 def test_lock_outlasts_a_slow_join(nodes, quorum, joiner, holder):

@@ -99,6 +99,7 @@ def test_exit_waits_two_seconds_for_an_alert_that_hangs():
     assert_exits_after(cluster, sender, 2.0)
 
 
+@pytest.mark.tier("all")
 def test_exit_waits_half_a_minute_for_a_synchronisation_to_show_who_lacks_data(monkeypatch):
     cluster = started(WEB)
     share_a_checkpoint(monkeypatch)

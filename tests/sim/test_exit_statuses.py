@@ -173,6 +173,7 @@ def check(cluster, step):
     assert step.status or settings(cluster) == before, step.line
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_exit_status_shows_the_state_and_a_repetition_changes_nothing(script, monkeypatch):
     monkeypatch.setattr(terminal, "ALLOWED", (*terminal.ALLOWED, "aisctl queue", "aisctl lock"))

@@ -200,6 +200,7 @@ def cases():
                 yield variant(*case, tier="ci" if case in SAMPLE else "all")
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("name", "interruption", "moment"), list(cases()))
 def test_database_runs_again_and_no_healthy_node_is_fenced(name, interruption, moment):
     wait = WAITS[name]

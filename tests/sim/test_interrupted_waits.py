@@ -134,6 +134,7 @@ def cases():
         yield variant(name, interruption, "mixed" if is_mixed else "current", tier=tier)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("name", "interruption", "ring"), list(cases()))
 def test_interrupted_wait_ends(play, name, interruption, ring):
     plan, service, pid, peer, at = WAITS[name]

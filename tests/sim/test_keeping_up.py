@@ -133,6 +133,7 @@ def test_stopped_sql_thread_is_named_with_its_error():
         assert "START SLAVE SQL_THREAD" in cluster.health().next_step
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("name", BOTH)
 @pytest.mark.parametrize(
     ("agent", "fault"), [("mariadb", ("query_error", "Access denied")), ("redis", ("query_time", inf))]
@@ -147,6 +148,7 @@ def test_unknown_position_degrades_the_service_but_makes_no_replica_stale(agent,
         assert cluster.health().lag == {}
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("name", BOTH)
 def test_slow_query_neither_makes_a_replica_stale_nor_keeps_it_so(name):
     with databases(2) as cluster:
@@ -205,6 +207,7 @@ def test_primary_that_stops_answering_makes_no_replica_stale_until_it_passes_a_c
         assert turns_stale(cluster, 60)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("agent", "limit"), [("mariadb", 5), ("redis", 30)])
 @pytest.mark.parametrize("fault", [("query_error", "Too many connections"), ("query_time", inf)])
 def test_replica_that_does_not_follow_is_stale_although_the_primarys_query_fails(agent, limit, fault):
@@ -261,6 +264,7 @@ def test_one_of_two_replicas_is_stale_while_the_primary_waits_for_the_other():
         assert cluster.health().standby == ("node2",)
 
 
+@pytest.mark.tier("all", after=1)
 @each_database
 @pytest.mark.parametrize("name", BOTH)
 def test_restart_of_a_daemon_ends_healthy(agent, name):

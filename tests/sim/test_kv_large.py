@@ -34,6 +34,7 @@ def with_tombstones(monkeypatch, pause, wait):
     return simulation, found
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("pause", "wait", "is_swept"), [(9, 0.2, False), (0.04, 0, False), (0.001, 1, True)])
 def test_deletion_outlasts_a_power_cut_however_many_of_its_keys_are_still_on_disk(
     monkeypatch, pause, wait, is_swept

@@ -124,6 +124,7 @@ def test_watch_continues_in_a_store_that_has_replaced_its_own():
     assert keys_in(answers) == [b"a", b"b", b"c"]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("setup", "error", "seconds"),
     [(SETUPS["three"], kv.Error.NO_QUORUM, 0), ((2, TWO_NODE, KEY), kv.Error.TIMEOUT, kv.WATCH_TIMEOUT)],

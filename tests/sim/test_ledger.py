@@ -200,6 +200,7 @@ def test_node_with_a_new_disk_does_not_take_over_on_the_vote_of_the_device(fault
 CONFIRMED = "15 use 1 10 amf\n16 amf.gone 1 10 4\n16 amf.gone 1 10 5\n"
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("more", "claim"),
     [("", Claim.NOTHING), (CONFIRMED, Claim.EVERYTHING), ("12 start 4\n", Claim.EVERYTHING)],

@@ -163,6 +163,7 @@ def with_each_phrase(test):
     return test
 
 
+@pytest.mark.tier("all")
 @settings(max_examples=5, deadline=None)
 @given(st.lists(st.sampled_from(PHRASES) | st.text(max_size=40), max_size=4).map("".join))
 @with_each_phrase

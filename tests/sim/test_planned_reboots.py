@@ -103,6 +103,7 @@ def cluster(request):
     return cluster
 
 
+@pytest.mark.tier("all", after=1)
 def test_reboots_of_all_nodes_in_turn_raise_no_alert(cluster):
     for name in NAMES[: cluster.count]:
         cluster.standby(name)

@@ -132,6 +132,7 @@ MEETINGS = pytest.mark.parametrize(
 WAYS_OUT = pytest.mark.parametrize("way", [0, 1], ids=["keep the backup", "keep the other state"])
 
 
+@pytest.mark.tier("all", after=1)
 @MEETINGS
 @WAYS_OUT
 def test_cluster_waits_and_each_way_out_keeps_its_side(cluster, restored, others, way):

@@ -65,6 +65,7 @@ def test_member_that_leaves_ends_the_attempt():
     cluster.settle([1, 2], within=SOON)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("token_seq", range(1, 2 * len(ALL) + 1))
 def test_commit_token_is_retransmitted_soon_wherever_it_is_lost(token_seq):
     cluster = apart()

@@ -141,6 +141,7 @@ def inject(cluster, fault, seconds, *nodes, name="shop"):
         cluster.node(node).guard.inject(fault, name, seconds)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("nodes", [2, 3])
 @pytest.mark.parametrize("kind", SHOPS)
 def test_restart_takes_one_node_at_a_time_and_the_active_one_last(kind, nodes):
@@ -155,6 +156,7 @@ def test_restart_takes_one_node_at_a_time_and_the_active_one_last(kind, nodes):
     assert {health.state.value for health in cluster.health().services} == {"healthy"}
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("nodes", [2, 3])
 @pytest.mark.parametrize("kind", ["aware", "copies", "addresses"])
 def test_broken_code_stops_one_program_however_often_it_is_deployed_and_can_be_rolled_back(kind, nodes):
@@ -182,6 +184,7 @@ def test_unhealthy_successor_gives_the_service_back_to_the_old_program(fall, nod
     assert "alpha" not in cluster.stopped()
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("lines", [(), ("restart_with = shop",)])
 def test_next_copy_waits_for_the_services_that_restart_with_the_last(lines):
     web = plain("web", "check = /bin/check", "copies = all", "after = shop", *lines)

@@ -17,6 +17,7 @@ def pair():
         yield cluster, cluster["node1"], cluster["node2"]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("agent", ["mariadb", "redis"])
 @pytest.mark.parametrize("event", ["aisctl node standby node1", "power-off node1", "crash node1 db"])
 def test_ordinary_change_of_the_primary_loses_no_row(agent, event):

@@ -75,6 +75,7 @@ def backlog_in_the_final_snapshots(seed: int) -> int:
     return backlogs[0]
 
 
+@pytest.mark.tier("all")
 def test_final_snapshots_agree_while_a_worker_has_a_backlog() -> None:
     """Whether a run ends before the worker has finished depends on its timing, so several seeds run."""
     backlogs = [backlog_in_the_final_snapshots(seed) for seed in range(1, 9)]
