@@ -38,6 +38,7 @@ _REQUIRES: Final = ("Requires", "Requisite", "BindsTo")
 CONTAINER_PROPERTIES: Final = ("ExecStart", *_STOPS, *_REQUIRES)
 """The properties of a unit that this module reads. Each command is one line of its property's value."""
 _COMMAND: Final = re.compile(r"\{ path=(.*?) ; argv\[\]=\S*(.*?) ; ignore_errors=")
+_FAILED_RUN: Final = re.compile(r" ; code=(?:killed|dumped|exited ; status=[1-9])")
 
 
 class Start(NamedTuple):
@@ -76,6 +77,12 @@ def stops_container(properties: Mapping[str, str]) -> bool:
         return not all(start.stays_in_cgroup for start in starts)
     required = " ".join(properties.get(name, "") for name in _REQUIRES).split()
     return any(map(_client_calls, stops)) or not _ENGINE_UNITS.isdisjoint(required)
+
+
+def has_interrupted_stop(properties: Mapping[str, str]) -> bool:
+    """Return True if systemd has ended the stop of a container at TimeoutStopSec. This also reads Result."""
+    has_failed = any(_FAILED_RUN.search(properties.get(name, "")) for name in _STOPS)
+    return has_failed and properties.get("Result") == "timeout" and stops_container(properties)
 
 
 def unstopped_container(properties: Mapping[str, str]) -> Start | None:

@@ -13,7 +13,7 @@ from collections.abc import Collection, Generator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 
-from aisexec_guard.core.containers import CONTAINER_PROPERTIES, stops_container
+from aisexec_guard.core.containers import CONTAINER_PROPERTIES, has_interrupted_stop, stops_container
 from aisexec_guard.core.unit_names import cgroup_of, full_name
 
 TRIGGER_TYPES: Final = (".socket", ".timer", ".path")
@@ -23,11 +23,12 @@ STOPPED_STATES: Final = ("inactive", "failed")
 KIND_PROPERTIES: Final = f"LoadState,Type,RemainAfterExit,TriggeredBy,{','.join(CONTAINER_PROPERTIES)}"
 """The properties that `is_awaited` needs."""
 _HAS_CONTAINER: Final = "HasContainer"
-"""The property that `abridge` puts in the place of a unit's commands and dependencies."""
+_MAY_STILL_RUN: Final = "ContainerMayRun"
+"""The properties that `abridge` puts in the place of a unit's commands and dependencies."""
 SHOW: Final = (
     "systemctl",
     "show",
-    f"--property=Id,Names,ActiveState,Job,MainPID,Slice,ControlGroup,Accept,{KIND_PROPERTIES}",
+    f"--property=Id,Names,ActiveState,Result,Job,MainPID,Slice,ControlGroup,Accept,{KIND_PROPERTIES}",
     "--",
 )
 ROOT_SLICE: Final = "-.slice"
@@ -106,6 +107,8 @@ def abridge(output: str) -> str:
         kept = {name: value for name, value in properties.items() if name not in CONTAINER_PROPERTIES}
         if has_container(properties):
             kept[_HAS_CONTAINER] = "yes"
+        if _may_still_run(properties):
+            kept[_MAY_STILL_RUN] = "yes"
         blocks.append("\n".join(f"{name}={value}" for name, value in kept.items()))
     return "\n\n".join(blocks)
 
@@ -191,6 +194,11 @@ def _show_instances(socket: str, spared: Collection[str]) -> _Search:
 def _member(name: str, properties: Properties, root: Properties | None = None) -> Member:
     unit = properties["Id"]
     state = properties["ActiveState"]
+    if _may_still_run(properties):
+        state += (
+            ", because its stop command has exceeded TimeoutStopSec: make sure that its container has"
+            f" stopped, and run `systemctl reset-failed {unit}`"
+        )
     cgroup = properties.get("ControlGroup", "")
     if unit.endswith(TRIGGER_TYPES):
         cgroup = ""
@@ -214,8 +222,15 @@ def _needs_stop(unit: str, properties: Properties) -> bool:
     return is_other_type or properties.get("RemainAfterExit") == "yes" or has_container(properties)
 
 
+def _may_still_run(properties: Properties) -> bool:
+    """Return True for a failed unit whose container systemd has given up on."""
+    is_failed = properties.get("ActiveState") == "failed"
+    return is_failed and (_MAY_STILL_RUN in properties or has_interrupted_stop(properties))
+
+
 def _is_stopped(properties: Properties) -> bool:
-    return properties.get("ActiveState") in STOPPED_STATES and properties.get("Job", "") in ("", "0")
+    has_ended = properties.get("ActiveState") in STOPPED_STATES and properties.get("Job", "") in ("", "0")
+    return has_ended and not _may_still_run(properties)
 
 
 def _main_pids(units: Sequence[Properties]) -> tuple[int, ...]:

@@ -46,6 +46,23 @@ def container_id(machine):
     return machine.run("docker ps --quiet")
 
 
+def prepare(machine, unit):
+    machine.path("/etc/docker").mkdir(exist_ok=True)
+    machine.path("/etc/docker/daemon.json").write_text(json.dumps(ENGINE))
+    machine.run(IMAGE, TIMEOUT)
+    machine.path("/etc/systemd/system/shop.service").write_text(unit)
+
+
+def start_service(servers):
+    alpha = servers["alpha"]
+    init_cluster(servers.machines)
+    for machine in servers.machines.values():
+        machine.run("systemctl daemon-reload; systemctl enable --now corosync")
+    see(alpha, "aisctl status")
+    apply(alpha, "amf.conf", SERVICE)
+    wait_until(lambda: running(servers) == ["alpha"], TIMEOUT, "the container runs on alpha")
+
+
 @pytest.mark.timeout(1200)
 def test_container_keeps_running_through_the_upgrade_and_ends_before_a_takeover(tmp_path):
     if reason := debian.missing():
@@ -54,17 +71,9 @@ def test_container_keeps_running_through_the_upgrade_and_ends_before_a_takeover(
         servers = Servers(tmp_path, package_for("12"), "containers", undo)
         alpha, beta, gamma = servers.machines.values()
         for name, machine in servers.machines.items():
-            machine.path("/etc/docker").mkdir(exist_ok=True)
-            machine.path("/etc/docker/daemon.json").write_text(json.dumps(ENGINE))
-            machine.run(IMAGE, TIMEOUT)
-            machine.path("/etc/systemd/system/shop.service").write_text(UNIT)
+            prepare(machine, UNIT)
             servers.install(name, released_package(PREVIOUS))
-        init_cluster(servers.machines)
-        for machine in servers.machines.values():
-            machine.run("systemctl daemon-reload; systemctl enable --now corosync")
-        see(alpha, "aisctl status")
-        apply(alpha, "amf.conf", SERVICE)
-        wait_until(lambda: running(servers) == ["alpha"], TIMEOUT, "the container runs on alpha")
+        start_service(servers)
         first = container_id(alpha)
 
         for name in servers.machines:
@@ -104,3 +113,24 @@ def test_container_keeps_running_through_the_upgrade_and_ends_before_a_takeover(
         see(gamma, "docker ps", "other")
         gamma.run("aisctl service stop other", TIMEOUT)
         assert "other" not in gamma.run("docker ps --all")
+
+
+@pytest.mark.timeout(600)
+def test_move_waits_for_a_container_whose_stop_command_systemd_has_ended(tmp_path):
+    if reason := debian.missing():
+        pytest.skip(reason)
+    with ExitStack() as undo:
+        servers = Servers(tmp_path, package_for("12"), "containers", undo)
+        alpha = servers["alpha"]
+        for name, machine in servers.machines.items():
+            prepare(machine, UNIT.replace("-t 3", "-t 600") + "TimeoutStopSec=1\n")
+            servers.install(name)
+        start_service(servers)
+
+        assert alpha.call("aisctl service move shop beta", TIMEOUT)[0] != 0
+        wait_until(lambda: "reset-failed shop" in alpha.call("aisctl status")[1], TIMEOUT, "the advice")
+        assert running(servers) == ["alpha"]
+
+        alpha.run("docker rm --force shop; systemctl reset-failed shop; aisctl service clear shop", TIMEOUT)
+        see(alpha, "aisctl status")
+        assert len(running(servers)) == 1

@@ -104,3 +104,20 @@ def test_output_that_lacks_its_beginning_is_recognised():
     assert is_truncated(["web", "db"], output)
     assert is_truncated(["web"], output[output.index("ExecStop") :])
     assert not is_truncated(["web"], "")
+
+
+@pytest.mark.parametrize(
+    ("result", "end", "is_stopped"),
+    [
+        ("timeout", "code=killed ; status=15/TERM", False),
+        ("timeout", "code=exited ; status=143", False),
+        ("timeout", "code=exited ; status=0", True),  # only the client of ExecStart has hung
+        ("timeout", "code=(null) ; status=0/0", True),  # the start has timed out
+        ("exit-code", "code=exited ; status=1", True),  # the container had already exited
+    ],
+)
+def test_failed_unit_is_stopped_unless_systemd_has_ended_its_stop_command(result, end, is_stopped):
+    output = AWAITED["docker"].replace("status=0/0", end).replace("ActiveState=active", "ActiveState=failed")
+    (member,) = find_members("web", (), [abridge(f"{output}\nResult={result}\n\n{ROOT}")])
+    assert member.is_stopped == is_stopped
+    assert ("reset-failed web.service" in member.state) != is_stopped
