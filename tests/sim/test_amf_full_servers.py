@@ -6,6 +6,7 @@ import pytest
 
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.replica.poller import REDIS_BUSY_MAX, SILENCE_MAX
+from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.database import Link
 from tests.harness.shared.sim.databases import databases
 
@@ -40,6 +41,20 @@ def test_full_server_keeps_running_while_the_query_answers(name, status):
         assert not is_stopped_within(cluster, name, 2 * SILENCE_MAX)
         cluster[name].query_time = inf
         assert is_stopped_within(cluster, name, SILENCE_MAX + 20)
+
+
+def test_full_primary_degrades_its_service_until_its_check_passes():
+    with databases() as cluster:
+        agents = cluster.world.node("node1").guard.software.agents
+        usual = agents.act
+        fail_checks(cluster, "node1")
+        cluster.run(5)
+        health = cluster.health()
+        assert (health.state, "no free connection" in health.reason) == (Health.DEGRADED, True)
+        agents.act = usual
+        cluster.run(5)
+        assert cluster.health().state is Health.HEALTHY
+        assert cluster.primary == "node1"
 
 
 def test_full_primary_keeps_running_while_its_replica_receives_new_writes():

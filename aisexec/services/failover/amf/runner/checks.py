@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from aisexec.config.types.cluster import Check, Component, Kind
 from aisexec.services.base.programs import Watched
@@ -28,6 +28,8 @@ from aisexec.services.failover.amf.runner.disk_probes import DiskProbes
 from aisexec.services.failover.amf.runner.mount_probes import MountProbes
 from aisexec.totem.types import LOG_NOTICE
 from aisexec_ipc.limits import STANDSTILL_MAX
+
+BUSY: Final = "serves, but fails its check, because it has no free connection or runs a long script"
 
 
 class Checks:
@@ -226,6 +228,8 @@ class Checks:
             self._failing_since.pop(component.name, None)
         elif self._position.excuses(component, event):
             self.passed_at[component.name] = min(self._began_at[component.name], self._position.served_at)
+            if self._role.may_write:  # a standby's problem would also keep it from taking over
+                self.problems[component.name] = BUSY
             self.schedule(component)
             return None
         elif self._may_have_waited_for_ring(component):
