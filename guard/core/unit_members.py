@@ -195,10 +195,7 @@ def _member(name: str, properties: Properties, root: Properties | None = None) -
     unit = properties["Id"]
     state = properties["ActiveState"]
     if _may_still_run(properties):
-        state += (
-            ", because its stop command has exceeded TimeoutStopSec: make sure that its container has"
-            f" stopped, and run `systemctl reset-failed {unit}`"
-        )
+        state += f" at TimeoutStopSec: stop its container, and run `systemctl reset-failed {unit}`"
     cgroup = properties.get("ControlGroup", "")
     if unit.endswith(TRIGGER_TYPES):
         cgroup = ""

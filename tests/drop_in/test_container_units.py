@@ -127,10 +127,10 @@ def test_move_waits_for_a_container_whose_stop_command_systemd_has_ended(tmp_pat
             servers.install(name)
         start_service(servers)
 
-        assert alpha.call("aisctl service move shop beta", TIMEOUT)[0] != 0
+        assert alpha.call("aisctl service move shop beta --timeout 5", TIMEOUT)[0] != 0
         wait_until(lambda: "reset-failed shop" in alpha.call("aisctl status")[1], TIMEOUT, "the advice")
         assert running(servers) == ["alpha"]
 
-        alpha.run("docker rm --force shop; systemctl reset-failed shop; aisctl service clear shop", TIMEOUT)
+        alpha.run("docker rm --force shop; systemctl reset-failed shop", TIMEOUT)
         see(alpha, "aisctl status")
-        assert len(running(servers)) == 1
+        assert len(wait_until(lambda: running(servers), TIMEOUT, "the container runs again")) == 1
