@@ -2,6 +2,7 @@
 
 import itertools
 import math
+import signal
 import subprocess
 import sys
 import time
@@ -58,6 +59,15 @@ class Writer:
                 yield
             finally:
                 pool.kill()
+
+    @contextmanager
+    def paused(self):
+        """Keep the writer from giving up its connection while the server does not answer."""
+        self._process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self._process.send_signal(signal.SIGCONT)
 
     def stop(self):
         if self._process is not None:

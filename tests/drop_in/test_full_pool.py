@@ -45,10 +45,16 @@ def test_mariadb_keeps_running_with_a_full_pool_and_admits_root(tmp_path):
         primary.run(POOL)
         database.wait(lambda: "1040" in primary.call(f"mariadb -u {USER} -e 'do 1'")[1])
 
+        # The query keeps its connection, but the agent does not get in.
+        primary.run(f"systemd-run --collect --unit administrator {ADMINISTRATOR}")
+        database.await_status("db: degraded", "no free connection")
+        primary.run("systemctl stop administrator")
+
         # The pause ends the kept client. With a lower limit, its successor cannot win that connection back.
         lower = f"mariadb -e 'set global max_connections = {CONNECTIONS - 1}'"
         database.wait(lambda: primary.call(lower)[0] == 0)
-        primary.run(f"kill -STOP {pid.strip()}; sleep 2.5; kill -CONT {pid.strip()}")
+        with database.writer.paused():
+            primary.run(f"kill -STOP {pid.strip()}; sleep 2.5; kill -CONT {pid.strip()}")
         logins = logins_of_root(SILENCE_MAX + 5)
         assert sum(logins) > len(logins) / 2
 
@@ -56,7 +62,7 @@ def test_mariadb_keeps_running_with_a_full_pool_and_admits_root(tmp_path):
         primary.run(f"systemd-run --collect --slice pool {ADMINISTRATOR}")
         database.wait(lambda: "has no free connection" in primary.run("journalctl --no-pager -t aisexec"))
         logins_of_root(SILENCE_MAX + 8)
-        database.await_status("db: degraded", "no free connection")
+        database.await_status("db: degraded")
 
         primary.run("systemctl stop pool.slice")
         database.settle()
