@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import contextlib
 import re
+import time
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from aisexec_tools.bench.executives import cpu_seconds
+from aisexec_tools.bench.figures import BenchError
 from aisexec_tools.lab import Host
 from libais import cmap
 from tests.harness.inside import inside_namespace
@@ -21,6 +22,14 @@ Figures = dict[str, float]
 
 GROUPS = DAEMONS, GATEWAYS, CLIENTS = "daemons", "gateways", "clients"
 """The groups of processes that are counted separately. Another system's servers count as daemons."""
+
+
+def cpu_seconds(pid: int) -> float:
+    """Return the CPU time of a process. The ticks in /proc are too coarse for a short run."""
+    try:
+        return time.clock_gettime(~pid << 3 | 2)  # this is clock_getcpuclockid(3)
+    except OSError:
+        raise BenchError(f"process {pid} has exited") from None
 
 
 def wakeups(pid: int) -> int:
@@ -69,7 +78,7 @@ class Meter:
     def _from_kernel(self) -> Figures:
         found: Figures = {}
         for group, pids in self._processes.items():
-            found[f"{group}_cpu"] = 1e6 * sum(sum(cpu_seconds(pid)) for pid in pids)
+            found[f"{group}_cpu"] = 1e6 * sum(map(cpu_seconds, pids))
             found[f"{group}_wakeups"] = sum(map(wakeups, pids))
         if self._member:
             found["datagrams"] = sum(map(datagrams, self._processes[DAEMONS]))

@@ -49,12 +49,12 @@ def measure(call: str, in_flight: int, connections: int, system: System, seconds
         return {"rate": calls / seconds, "all_cpu": cpu} | counts
 
 
-def h2load(system: System, node: int, call: str, *options: str) -> int:
-    """Run h2load on a node, and return the number of answered calls."""
+def h2load(system: System, node: int, call: str, *options: str, **changed: bytes) -> int:
+    """Run h2load on a node, and return the number of answered calls. `changed` replaces request fields."""
     if not shutil.which("h2load"):
         raise BenchError("install nghttp2-client to run h2load")
     method, fields = CALLS[call]
-    request = CLASSES[f"{method}Request"](**fields).SerializeToString()
+    request = CLASSES[f"{method}Request"](**fields | changed).SerializeToString()
     with tempfile.NamedTemporaryFile() as body:
         Path(body.name).write_bytes(PREFIX.pack(len(request)) + request)
         words = [

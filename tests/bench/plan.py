@@ -101,6 +101,7 @@ class Part(StrEnum):
     LIBRARY = "library"
     CALLS = "calls"
     EVERYDAY = "everyday"
+    TRIPS = "trips"
     PATRONI = "patroni"
     OTHERS = "others"
     SERVICES = "services"
@@ -245,7 +246,7 @@ QUICK = Effort(
     curve_rounds=1,
     parts=frozenset(Part)
     - {Part.CHECK, Part.SERVICES, Part.COPIES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS, Part.PATRONI}
-    - {Part.LINES, Part.CALLS, Part.EVERYDAY, Part.BYSTANDERS},
+    - {Part.LINES, Part.CALLS, Part.EVERYDAY, Part.TRIPS, Part.BYSTANDERS},
 )
 """A two-minute smoke test. Its figures are too noisy to use."""
 

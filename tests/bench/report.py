@@ -57,6 +57,7 @@ from tests.bench.rows import (
     summary_rows,
     unit_rows,
 )
+from tests.bench.trips.tables import tables as trip_tables
 
 COUNTS = {
     "rotations": ["rotations"],
@@ -145,6 +146,8 @@ def _details(measured: Measured, machine: Mapping[str, object]) -> list[str]:
         lines += ["## Python clients", "", *table("peer", OURS, found), ""]
     if found := list(everyday_rows(measured)):
         lines += ["## Everyday operations on encrypted knet", "", *table("base", OURS, found), ""]
+    if found := list(trip_tables(measured)):
+        lines += ["## Single calls on encrypted knet", "", *found]
     if found := list(service_rows(measured)):
         few, many = (f"{count} services" for count in services.COUNTS)
         lines += ["## AMF's CPU time in the simulator", "", *table(few, many, found), ""]
@@ -190,7 +193,7 @@ def _all_counts(measured: Measured) -> Iterator[str]:
     """Yield the table of the counts of all runs and systems."""
     runs: dict[tuple[int, Part, str], dict[str, None]] = {}
     for record in measured.records:
-        if "daemons_cpu" in record.figures:
+        if "daemons_cpu" in record.figures and record.part is not Part.TRIPS:
             runs.setdefault((record.nodes, record.part, record.point), {})[record.ring] = None
     if runs:
         yield f"| part | run | nodes | system | per second | {' | '.join(COUNTS)} |"

@@ -61,6 +61,8 @@ from tests.bench.plan import (
     flood,
 )
 from tests.bench.ring import Ring
+from tests.bench.trips import calls as trips
+from tests.bench.trips.testbed import Testbed
 from tests.harness import released
 
 ATTEMPTS = 2
@@ -157,6 +159,7 @@ class Bench:
             for nodes in self._effort.curve if number <= self._effort.curve_rounds else ():
                 for kind in self._effort.kinds:
                     self._with_ring(partial(self._points, part=Part.CURVE), {Part.CURVE}, kind, nodes)
+        self._trips()
         if any(self._effort.selects(Part.UNITS, name) for name in units.NAMES):
             self._units()
         if self._effort.selects(Part.PATRONI, idle_patroni.NAME):
@@ -235,6 +238,22 @@ class Bench:
                         self._note(kind, NODES, part, workload.name, 0, figures)
             except (AssertionError, BenchError, pytest.skip.Exception) as error:
                 self._problem(f"{kind}, {part}: {error}")
+
+    def _trips(self) -> None:
+        """Do all rounds on the same clusters, because starting them takes longer than a round."""
+        effort = self._effort
+        calls = [call for call in trips.CALLS if effort.selects(Part.TRIPS, call.name)]
+        with Testbed(effort) as testbed:
+            for self._round, call in product(range(1, effort.rounds + 1), calls):
+                peers = () if effort.alone else filter(None, (call.peer, PREVIOUS))
+                for kind in (*peers, *effort.versions):
+                    if kind != STOCK and (lacking := systems.missing(kind)):
+                        progress(f"{kind} is left out: install {lacking}")
+                        continue
+                    try:
+                        self._note(kind, NODES, Part.TRIPS, call.name, call.size, testbed.measure(call, kind))
+                    except (AssertionError, BenchError, CsException, pytest.skip.Exception) as error:
+                        self._problem(f"{kind}, {call.name}: {error}")
 
     def _lines(self) -> None:
         effort = self._effort

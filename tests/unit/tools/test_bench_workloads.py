@@ -52,6 +52,7 @@ def started(monkeypatch):
     monkeypatch.setattr(systems, "missing", lambda kind: "")
     monkeypatch.setattr(systems, "start", start)
     monkeypatch.setattr("tests.bench.rounds.LOADS", {})
+    monkeypatch.setattr("tests.bench.trips.calls.CALLS", ())
     monkeypatch.setattr("tests.harness.released.optimised", lambda: None)
     replaced = [one._replace(measure=measure) for one in workloads.WORKLOADS]
     monkeypatch.setattr(workloads, "WORKLOADS", replaced)
