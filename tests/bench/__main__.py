@@ -47,6 +47,9 @@ def parse(argv: Sequence[str] | None) -> tuple[Effort, Path]:
     parser.add_argument(
         "--beside", type=Path, help="also measure the aisexec of another checkout, which needs its own .venv"
     )
+    parser.add_argument(
+        "--reuse", action="store_true", help="keep aisexec's clusters for all runs with Python clients"
+    )
     parser.add_argument("--output", type=Path, default=DIRECTORY, help="directory for the results")
     arguments = parser.parse_args(argv)
     if arguments.beside and not python_of(arguments.beside).exists():
@@ -62,6 +65,7 @@ def parse(argv: Sequence[str] | None) -> tuple[Effort, Path]:
         "named": tuple(arguments.named) if arguments.named else None,
         "summary": arguments.summary,
         "alone": arguments.alone,
+        "reuse": arguments.reuse,
         "transport": arguments.transport,
         "beside": arguments.beside.resolve() if arguments.beside else None,
     }

@@ -1,8 +1,7 @@
-"""Compare single durable jobs with a Redis that syncs each write, and whose sender waits for a replica.
+"""Count the fsyncs of single durable jobs whose put and acknowledgement can share one.
 
-One sender on node 1 puts jobs of 100 bytes, and one worker on node 3 takes and acknowledges them. Redis has
-`appendfsync always` on all three nodes, and its sender follows each XADD with `WAIT 1`. Neither worker waits
-for a replica. The fsyncs are those of node 2, derived from the write calls of its journal's thread.
+One sender on node 1 puts jobs of 100 bytes, and one worker on node 3 takes and acknowledges them. The fsyncs
+are those of node 2, derived from the write calls of its journal's thread.
 """
 
 from __future__ import annotations
@@ -14,12 +13,11 @@ from pathlib import Path
 from tests.bench import others
 from tests.bench.clients import Client, together
 from tests.bench.counts import Figures, per_operation
-from tests.bench.plan import NODES, OURS, REDIS, Goal
+from tests.bench.plan import NODES, OURS, Goal
 from tests.bench.systems import REDIS_PORT, TIMEOUT, System
 from tests.harness.inside import inside_namespace
 from tests.harness.wait import wait_until
 
-RATE_GOAL = Goal(0.7)
 FSYNC_GOAL = Goal(1.2, at_least=False)
 """The fsyncs of one node for a job."""
 WRITES_PER_COMMIT = 3
@@ -28,16 +26,13 @@ WRITES_PER_COMMIT = 3
 
 def measure(system: System, seconds: float) -> Figures:
     """Measure the jobs that go from a sender to a worker on another node, and the third node's fsyncs."""
-    if system.kind == REDIS:
-        sync_each_write(system)
-    connect = partial(others.JOB_CLIENTS[system.kind], durable=True)
+    connect = partial(others.JOB_CLIENTS[OURS], durable=True)
     sender = Client(1, partial(connect, "put", "durable", 1), partial(others.put, 1))
     worker = Client(NODES, partial(connect, "work", "durable", 1), others.work)
     before = _writes_by_thread(system.daemons[1])
     (_, done), totals = together(system, [sender, worker], seconds)
-    if system.kind == OURS:
-        after = _writes_by_thread(system.daemons[1])
-        totals["fsyncs"] = max(after[tid] - before.get(tid, 0) for tid in after) / WRITES_PER_COMMIT
+    after = _writes_by_thread(system.daemons[1])
+    totals["fsyncs"] = max(after[tid] - before.get(tid, 0) for tid in after) / WRITES_PER_COMMIT
     return {"rate": done["count"] / seconds} | per_operation(totals, done["count"])
 
 

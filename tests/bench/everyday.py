@@ -60,6 +60,11 @@ class Load(NamedTuple):
     def is_listing(self) -> bool:
         return self.operation.startswith("list")
 
+    @property
+    def is_only_a_base(self) -> bool:
+        """True if the part `trips` compares this load with Redis. Other loads are compared with it."""
+        return self.operation in ("overwrite", "put") and (self.style, self.callers) == (THREADS, 1)
+
 
 class Comparison(NamedTuple):
     """The goal for the CPU time of a load, as a ratio to that of `load` on the system `kind`."""

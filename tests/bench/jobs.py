@@ -46,9 +46,7 @@ def of_aisexec(
     return work
 
 
-def of_redis(
-    role: str, name: str, batch: int, address: str, stack: contextlib.ExitStack, *, durable: bool = False
-) -> Client:
+def of_redis(role: str, name: str, batch: int, address: str, stack: contextlib.ExitStack) -> Client:
     import redis
 
     client = stack.enter_context(redis.Redis(address, REDIS_PORT, protocol=2))
@@ -56,11 +54,9 @@ def of_redis(
         client.xgroup_create(name, "workers", mkstream=True)
 
     def put(jobs: Sequence[bytes]) -> None:
-        target = client.pipeline(transaction=False) if batch > 1 or durable else client
+        target = client.pipeline(transaction=False) if batch > 1 else client
         for job in jobs:
             target.xadd(name, {"data": job})
-        if durable:
-            target.wait(1, int(1000 * ANSWER_TIME))
         if target is not client:
             target.execute()
 

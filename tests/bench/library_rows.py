@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from aisexec_tools.bench.figures import Spread
 from tests.bench import call_costs, everyday, idle_patroni, library
-from tests.bench.durable_jobs import FSYNC_GOAL, RATE_GOAL
+from tests.bench.durable_jobs import FSYNC_GOAL
 from tests.bench.plan import (
     GRPC_CPU_GOAL,
     GRPC_SPREAD_GOAL,
@@ -92,11 +92,8 @@ def everyday_rows(measured: Measured) -> Iterator[Row]:
 
 
 def durable_job_rows(measured: Measured) -> Iterator[Row]:
-    """Yield the rate of single durable jobs against Redis, and their fsyncs against the previous release."""
+    """Yield the fsyncs of single durable jobs against the previous release."""
     run = NODES, DURABLE_JOBS.part, DURABLE_JOBS.name
-    base, ours, previous = (measured.spread(kind, *run, "rate") for kind in (REDIS, OURS, PREVIOUS))
-    if base is not None and ours is not None:
-        yield Row(f"{DURABLE_JOBS.name}, against {REDIS}", "per second", base, ours, RATE_GOAL, previous)
     base, ours = (measured.spread(kind, *run, "fsyncs") for kind in (PREVIOUS, OURS))
     if base is not None and ours is not None:
         name = f"fsyncs of a node, against the {PREVIOUS} (goal: fsyncs)"

@@ -196,7 +196,8 @@ class Effort:
 
     `seconds` and `warmup` apply to each run. `curve` lists the ring sizes of the scaling curve. `named`
     selects runs by substrings of their names, and `summary` those of SUMMARY. `alone` leaves out the other
-    systems. `beside` is the checkout that provides BEFORE.
+    systems. `beside` is the checkout that provides BEFORE. With `reuse`, the parts in PYTHON_PARTS share
+    aisexec's clusters, which last for all rounds.
     """
 
     seconds: float = 3.0
@@ -210,6 +211,7 @@ class Effort:
     alone: bool = False
     transport: str = "udpu"
     beside: Path | None = None
+    reuse: bool = False
 
     @property
     def versions(self) -> tuple[str, ...]:

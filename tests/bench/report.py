@@ -42,6 +42,7 @@ from tests.bench.rounds import Measured
 from tests.bench.rows import (
     Row,
     address_rows,
+    change_rows,
     check_rows,
     copy_rows,
     durable_rows,
@@ -99,6 +100,8 @@ def markdown(measured: Measured, machine: Mapping[str, object], *, brief: bool =
         lines += ["## Summary", "", COUNTS_LEGEND, "", *summary, ""]
     if found := [row for _, row in summary_rows(measured) if row.before]:
         lines += [*table("peer", OURS, found), ""]
+    if found := list(change_rows(measured)):
+        lines += ["## Changes from the other checkout", "", *table(BEFORE, OURS, found), ""]
     if found := list(floor_rows(measured)):
         lines += ["## CPG compared with the floor", "", *table(FLOOR, OURS, found), ""]
     if found := list(unit_rows(measured)):

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import product
@@ -120,10 +121,18 @@ class Bench:
         self._round = 0
         self._halves: dict[int, float] = {}
         """The send interval for half load in this round, by message size."""
+        self._reused: dict[tuple[str, bool], systems.System] = {}
+        """The clusters that outlast a part, by their kind and whether they are encrypted."""
+        self._reused_until = ExitStack()
         self.measured = Measured()
 
     def run(self) -> Measured:
         """Run all rounds and return the results. Failures are recorded in `problems`."""
+        with self._reused_until:
+            self._run()
+        return self.measured
+
+    def _run(self) -> None:
         for number in range(1, self._effort.rounds + 1):
             self._round = number
             self._halves = {}
@@ -167,7 +176,6 @@ class Bench:
         self._bystanders()
         if not self.measured.records and not self.measured.problems:
             self._problem("no run is selected; the report of a run with --quick has their names")
-        return self.measured
 
     def _with_ring(
         self,
@@ -217,27 +225,39 @@ class Bench:
             self._keep(ring, Part.FAILOVER, FAILOVER, 0, {"seconds": ring.failover()})
 
     def _workloads(self, part: Part) -> None:
-        """Do the selected runs of a part on a new cluster of each system. Skip one that is not installed."""
+        """Do the selected runs of a part on a cluster of each system. Skip one that is not installed."""
         for kind, selected in workloads.selected(self._effort, part).items():
             if lacking := systems.missing(kind):
                 progress(f"{kind} is left out: install {lacking}")
                 continue
-            checkout = self._effort.beside if kind in (BEFORE, ON_KNET[BEFORE]) else None
-            setup = {"defaults": part is Part.PAUSE, "single": part is Part.CALLS}
-            setup["encrypted"] = part is Part.EVERYDAY
             try:
-                if kind == PREVIOUS:
-                    checkout = released.optimised()
-                with (
-                    # /tmp may be in memory.
-                    tempfile.TemporaryDirectory(prefix="aisexec-bench-", dir="/var/tmp") as directory,
-                    systems.start(kind, Path(directory), checkout=checkout, **setup) as system,
-                ):
+                with ExitStack() as stack:
+                    system = self._system(kind, part, stack)
                     for workload in selected:
                         figures = workload.measure(system, self._effort.seconds)
                         self._note(kind, NODES, part, workload.name, 0, figures)
             except (AssertionError, BenchError, pytest.skip.Exception) as error:
                 self._problem(f"{kind}, {part}: {error}")
+
+    def _system(self, kind: str, part: Part, stack: ExitStack) -> systems.System:
+        """Return a cluster that lasts at least as long as `stack`."""
+        # Some runs change a peer's settings, and the pause kills a node.
+        is_reused = self._effort.reuse and kind not in systems.PEERS and part is not Part.PAUSE
+        key = kind, part is Part.EVERYDAY
+        if is_reused and key in self._reused:
+            return self._reused[key]
+        stack = self._reused_until if is_reused else stack
+        checkout = self._effort.beside if kind in (BEFORE, ON_KNET[BEFORE]) else None
+        if kind == PREVIOUS:
+            checkout = released.optimised()
+        setup = {"defaults": part is Part.PAUSE, "single": part is Part.CALLS}
+        setup["encrypted"] = part is Part.EVERYDAY
+        # /tmp may be in memory.
+        directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="aisexec-bench-", dir="/var/tmp"))
+        system = stack.enter_context(systems.start(kind, Path(directory), checkout=checkout, **setup))
+        if is_reused:
+            self._reused[key] = system
+        return system
 
     def _trips(self) -> None:
         """Do all rounds on the same clusters, because starting them takes longer than a round."""

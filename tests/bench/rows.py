@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from aisexec_tools.bench.figures import Spread, ratio
 from aisexec_tools.bench.wire import Mode
-from tests.bench import copies, deployment, hot_standby, lines, services, units
+from tests.bench import call_costs, copies, deployment, hot_standby, lines, services, units
 from tests.bench.plan import (
     BEFORE,
     BUSY_PROGRAMS,
@@ -66,6 +66,14 @@ CIRCUMSTANCES = {
 UNITS = {"rate": "msg/s", "megabytes": "MB/s"}
 
 
+CHANGE_GOALS = {
+    "remote_p50": ("us, slowest other", Goal(1.1, at_least=False)),
+    "rate": ("per second", Goal(0.9)),
+    "cpu": ("CPU µs", Goal(1.1, at_least=False)),
+}
+"""A run is judged by the first of these figures that it has, which may get a tenth worse."""
+
+
 def figure_of(point: Point) -> str:
     """Return the throughput figure to report: the message rate, or megabytes for large messages."""
     return "rate" if point.size < 40_000 else "megabytes"
@@ -100,6 +108,21 @@ class Row(NamedTuple):
         if self.goal is None or self.ratio is None:
             return ""
         return "yes" if self.goal.reached(self.ratio) else "no"
+
+
+def change_rows(measured: Measured) -> Iterator[Row]:
+    """Yield a row for each run that both checkouts have done, whether or not a peer has."""
+    runs = dict.fromkeys((one.nodes, one.part, one.point) for one in measured.records if one.ring == BEFORE)
+    for nodes, part, name in runs:
+        goals = CHANGE_GOALS
+        if part is Part.CALLS:
+            is_rate = next(call.goal.at_least for call in call_costs.CALLS if call.name == name)
+            goals = {"value": CHANGE_GOALS["rate" if is_rate else "cpu"]}
+        for figure, (unit, goal) in goals.items():
+            before, ours = (measured.spread(kind, nodes, part, name, figure) for kind in (BEFORE, OURS))
+            if before is not None and ours is not None:
+                yield Row(f"{part}: {name}", unit, before, ours, goal)
+                break
 
 
 def address_rows(measured: Measured) -> Iterator[Row]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from itertools import product
 from typing import NamedTuple
 
 from tests.bench import (
@@ -63,15 +64,16 @@ def _call_cost(call: call_costs.Call) -> Workload:
 
 
 def _everyday(load: everyday.Load) -> Workload:
-    peers = () if load.is_listing else (REDIS,)
+    peers = () if load.is_listing or load.is_only_a_base else (REDIS,)
     return Workload(Part.EVERYDAY, load.name, peers, partial(everyday.measure, load))
 
 
 GRPC_WORKLOADS = (
-    *(_grpc(call, count) for call in grpc_calls.CALLS for count in grpc_calls.IN_FLIGHT),
+    # The part `trips` has the single put.
+    *(_grpc(*run) for run in product(grpc_calls.CALLS, grpc_calls.IN_FLIGHT) if run != ("put", 1)),
     _grpc("put", 1, grpc_calls.CONNECTIONS),
 )
-DURABLE_JOBS = Workload(Part.OTHERS, "durable jobs, one at a time", (REDIS,), durable_jobs.measure)
+DURABLE_JOBS = Workload(Part.OTHERS, "durable jobs, one at a time", (), durable_jobs.measure)
 WORKLOADS = (
     *(Workload(Part.CHECK, name, (ETCD,), partial(check_perf.measure, one)) for one, name in CHECKS.items()),
     *(
@@ -91,7 +93,7 @@ WORKLOADS = (
     *map(_queue, others.SENDERS),
     *(_jobs(workers, batch) for workers, batch in others.JOBS),
     *map(_locks, others.LOCKERS),
-    DURABLE_JOBS,  # this is the last of its part, because it makes Redis write to disk
+    DURABLE_JOBS,
     Workload(Part.PAUSE, PAUSE, (ETCD,), pause.measure),
 )
 

@@ -177,6 +177,18 @@ def test_the_work_of_a_write_through_the_gateway_is_counted() -> None:
     assert record.figures["datagrams"] > 2 * record.figures["rotations"]
 
 
+@pytest.mark.executed
+@pytest.mark.tier("all")
+def test_the_ordered_messages_of_single_calls_are_counted() -> None:
+    need("aaa")
+    named = tuple(f"{name}, 100 bytes" for name in ("`saMsgMessageSendReceive`", "its reader", "`cmap_get`"))
+    effort = Effort(SECONDS, 0.0, rounds=1, parts=frozenset({Part.TRIPS}), named=named, alone=True)
+    measured = Bench(effort).run()
+    assert measured.problems == []
+    asked, streamed, local = (record.figures["messages"] for record in measured.records)
+    assert (asked >= 2, streamed >= 1, local < 0.1) == (True, True, True), measured.records
+
+
 @pytest.mark.tier("all")
 def test_the_floor_moves_plain_and_encrypted_datagrams() -> None:
     need("aaa")

@@ -42,13 +42,13 @@ def count(store):
     return served(store, wire.Range(PREFIX, wire.prefix_end(PREFIX), count_only=True)).total
 
 
-def fill(store, keys):
+def fill(store, keys, value=VALUE):
     """Write this many keys, in no particular order. A second call overwrites the same keys."""
 
     def write(first):
         numbers = range(first, min(first + wire.OPERATIONS_MAX, keys))
         names = (b"%b%d/" % (PREFIX, number * 7919 % 1_000_003) for number in numbers)
-        served(store, wire.Txn((), tuple(wire.Put(name.ljust(KEY_BYTES, b"x"), VALUE) for name in names)))
+        served(store, wire.Txn((), tuple(wire.Put(name.ljust(KEY_BYTES, b"x"), value) for name in names)))
 
     with ThreadPoolExecutor(WRITERS) as pool:
         list(pool.map(write, range(0, keys, wire.OPERATIONS_MAX)))

@@ -70,6 +70,7 @@ CALLS = (
     *_sized(
         Call("`kv.put`", "put", REDIS, is_durable=True),
         Call("durable dictionary write", "write", REDIS, _rate(1, OURS, "put"), is_durable=True),
+        Call("volatile dictionary write", "volatile_write", REDIS, _rate(0.9, PREVIOUS)),
         Call("put over gRPC", "put_over_grpc", ETCD, _rate(1, ETCD), Driver.H2LOAD),
         Call("durable job", "durable_job", REDIS, _rate(1.4, REDIS), is_durable=True),
         Call("volatile job", "job", REDIS, _rate(1, REDIS)),

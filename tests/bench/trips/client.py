@@ -38,9 +38,12 @@ class OfLibais:
     def put(self, value):
         return lambda: self._cluster.kv.put("key", value)
 
-    def write(self, value):
-        settings = self._cluster.settings("settings", durable=True)
+    def write(self, value, durable=True):
+        settings = self._cluster.settings(f"settings-{durable}", durable=durable)
         return lambda: settings.__setitem__("key", value)
+
+    def volatile_write(self, value):
+        return self.write(value, durable=False)
 
     def job(self, value, durable=False):
         queue = self._cluster.queue(f"jobs-{durable}", durable=durable)
@@ -55,10 +58,14 @@ class OfLibais:
         return self.job(value, durable=True)
 
     def lock(self, _):
+        from libais import limits
+
         def lock_and_release():
             with self._cluster.lock(next(NEW_NAMES), timeout=TIMEOUT):
                 pass
 
+        for _ in range(limits.IDLE_LOCK_NAMES_MAX):  # the library closes no name before it has this many
+            lock_and_release()
         return lock_and_release
 
     def send(self, value):
@@ -106,6 +113,8 @@ class OfRedis:
 
     def write(self, value):
         return lambda: self._replicated(self._pipeline.hset("settings", "key", value))
+
+    volatile_write = write
 
     def job(self, value, durable=False):
         self._client.xgroup_create("jobs", "workers", mkstream=True)

@@ -71,7 +71,7 @@ def _goal(call: Call, target: Target) -> str:
     if not target.base:
         return f"{target.goal} {target.figure}"
     base = _compared(call, target).title if target.operation else NAMES.get(target.base, target.base)
-    return f"{'rate' if target.figure == 'rate' else 'CPU time'} {target.goal} × {base}"
+    return f"{'rate' if target.figure == 'rate' else 'CPU time'} {target.goal} of {base}"
 
 
 def _result(measured: Measured, call: Call, target: Target) -> str:

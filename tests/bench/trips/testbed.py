@@ -22,7 +22,7 @@ from tests.bench.counts import CLIENTS, DAEMONS, GATEWAYS, GROUPS, Figures, Mete
 from tests.bench.plan import BEFORE, NODES, OURS, PREVIOUS, REDIS, STOCK, Effort
 from tests.bench.systems import NICE, TIMEOUT, System
 from tests.bench.trips.calls import LISTED_KEYS, SIZES, Call, Driver
-from tests.harness import released
+from tests.harness import full_store, released
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import TOTEM, Settings, encryption
 from tests.harness.inside import inside, inside_namespace
@@ -38,7 +38,6 @@ runpy.run_module("aisexec.main", run_name="__main__", alter_sys=True)
 """
 """A daemon counts the messages of all services, but publishes the counts only for those in SHORT_NAMES."""
 COUNTING_NODE = 2
-KEYS_AT_ONCE = 100
 
 
 class Program:
@@ -128,9 +127,7 @@ class Testbed(contextlib.ExitStack):
         cluster = self.enter_context(Cluster("a", self._directory()))
         cluster.start()
         with inside(cluster[1]), kv.Handle(retry_for=TIMEOUT) as store:
-            for first in range(0, LISTED_KEYS, KEYS_AT_ONCE):
-                numbers = range(first, first + KEYS_AT_ONCE)
-                store.transaction([], [kv.Put(f"listed/{one:06}", bytes(SIZES[0])) for one in numbers])
+            full_store.fill(store, LISTED_KEYS, bytes(SIZES[0]))
         return cluster[1]
 
     def _checkout(self, kind: str) -> Path | None:

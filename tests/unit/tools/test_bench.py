@@ -111,7 +111,7 @@ class TestWire:
 
 
 AMF_PARTS = (Part.SERVICES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS, Part.ADDRESSES, Part.PATRONI)
-OWN_RUNS = (Part.COPIES, Part.LINES, Part.BYSTANDERS)
+OWN_RUNS = (Part.COPIES, Part.LINES, Part.TRIPS, Part.BYSTANDERS)
 NO_RUNS = (*plan.PYTHON_PARTS, *AMF_PARTS, *OWN_RUNS, Part.FAILOVER, Part.IDLE, Part.MEMORY)
 
 
@@ -124,6 +124,7 @@ def no_others() -> Iterator[None]:
         patch.setattr("tests.bench.copies.RUNS", [])
         patch.setattr("tests.bench.rounds.LOADS", {})
         patch.setattr("tests.bench.lines.LINES", {})
+        patch.setattr("tests.bench.trips.calls.CALLS", ())
         patch.setattr("tests.bench.rounds.MOVES", {})
         patch.setattr("tests.bench.rounds.Bench._deployment", lambda bench: None)
         patch.setattr("tests.bench.rounds.Bench._sessions", lambda bench: None)
@@ -251,7 +252,7 @@ class TestReport:
         ElementTree.parse(tmp_path / "bench.svg")
 
     def test_library_and_fixed_cost_rows_compare_the_right_figures(self) -> None:
-        put = "gRPC put, 1 call in flight"
+        put = "gRPC put, 16 calls in flight"
         calls = {"aset": 80.0, "aput": 100.0, "threads": 9.0, "get": 20.0, "aget": 30.0}
         runs = [
             (OURS, Part.LIBRARY, "asyncio calls", calls),

@@ -28,6 +28,8 @@ from tests.bench.plan import (
     Part,
 )
 from tests.bench.rounds import Bench, Measured, Record
+from tests.bench.rows import change_rows
+from tests.bench.trips.tables import tables
 
 pytestmark = pytest.mark.tier("test")
 
@@ -78,8 +80,8 @@ def test_the_summary_selects_exactly_the_runs_of_its_targets():
         (["--named", "store, 1 client"], [ETCD, OURS], 2),
         (["--named", "a lock each, 16", "a queue, 1 sender"], [REDIS, OURS], 4),
         (["--named", "gateway", "--alone"], [OURS], 2),
-        (["--named", "gRPC"], [ETCD, PREVIOUS, OURS], 21),
-        (["--only", "others"], [REDIS, NATS, OURS, ETCD, PREVIOUS], 27),
+        (["--named", "gRPC"], [ETCD, PREVIOUS, OURS], 18),
+        (["--only", "others"], [REDIS, NATS, OURS, ETCD, PREVIOUS], 26),
     ],
 )
 def test_only_the_clusters_of_the_selected_runs_start(started, words, kinds, records):
@@ -91,6 +93,28 @@ def test_another_checkout_runs_the_workloads_too(started, tmp_path):
     measured = Bench(Effort(rounds=1, named=("store, 16",), beside=tmp_path), make_ring=None).run()
     assert started == [ETCD, BEFORE, OURS]
     assert "aisexec/before" in report.markdown(measured, {}, brief=True)
+
+
+def test_reused_clusters_start_once_and_each_run_is_compared_with_the_other_checkout(started, tmp_path):
+    effort = Effort(rounds=3, named=("store, 16", "a queue, 16"), alone=True, beside=tmp_path, reuse=True)
+    measured = Bench(effort, make_ring=None).run()
+    assert started == [BEFORE, OURS]
+    rows = [(row.name, row.ratio, row.verdict) for row in change_rows(measured)]
+    assert rows == [("store: store, 16 clients", 2.0, "yes"), ("others: a queue, 16 senders", 2.0, "yes")]
+
+
+def test_the_table_of_trips_judges_each_goal():
+    figures = {
+        OURS: {"rate": 1290.0, "cpu": 1234.0, "rotations": 2.24, "messages": 2.3},
+        PREVIOUS: {"rate": 650.0, "cpu": 2220.0, "rotations": 4.3, "messages": 2.3},
+        REDIS: {"rate": 2010.0, "cpu": 770.0},
+    }
+    name = "`saMsgMessageSendReceive`, 100 bytes"
+    measured = Measured([Record(1, kind, 3, Part.TRIPS, name, 100, one) for kind, one in figures.items()])
+    assert [line for line in tables(measured) if name in line] == [
+        f"| {name} | Redis | 1,290 / 650 / 2,010 | 1,230 / 2,220 / 770 | 2.2 / 4.3 | 2.3 / 2.3"
+        " | ≤ 2.2 rotations; rate ≥ 2 of the previous release | 2.2, reached; 1.98, **missed** |"
+    ]
 
 
 def test_the_whole_check_runs_by_default_but_not_in_a_quick_run():
