@@ -19,7 +19,7 @@ import struct
 from collections.abc import Callable
 from functools import cached_property
 from importlib import import_module
-from typing import Annotated, Any, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Annotated, Any, Generic, TypeVar, cast
 
 from aisexec_ipc.structure import NamedTuple
 
@@ -128,6 +128,23 @@ def _round_up(value: int, step: int) -> int:
     return -(-value // step) * step
 
 
+class _OnFirstUse:
+    """An attribute that computes its layout, because a short-lived program uses few of the layouts.
+
+    The computed value hides this descriptor. A `__getattr__` would slow down every access to a layout.
+    Threads need no lock: each one that misses an attribute computes all of them, with the same values.
+    """
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self._name = name
+
+    def __get__(self, layout: Layout[Any] | None, owner: type) -> Any:
+        if layout is None:
+            return self
+        layout._compute(*layout._parameters)
+        return getattr(layout, self._name)
+
+
 class Layout(Generic[T]):
     """The binary layout and codec of the ``NamedTuple`` class ``cls``.
 
@@ -135,6 +152,9 @@ class Layout(Generic[T]):
     order: "<" for little-endian or ">" for big-endian; it also applies to nested structures.
     The attribute `size` is the structure's size in bytes, including trailing padding.
     """
+
+    if not TYPE_CHECKING:
+        alignment, format, fields, struct, size, _widths, _flat = (_OnFirstUse() for _ in range(7))
 
     def __init__(
         self, cls: Callable[..., T], align: int = 1, *, pad_to: int | None = None, order: str = "<"
@@ -144,17 +164,6 @@ class Layout(Generic[T]):
         self._parameters = (align, pad_to, order)
         if cls.__module__ not in _namespaces:
             _namespaces[cls.__module__] = vars(import_module(cls.__module__))
-
-    def __getattr__(self, name: str) -> Any:
-        """Compute the layout on first use, because a short-lived program uses few of the layouts.
-
-        Threads need no lock: each one that misses an attribute computes all of them, with the same values.
-        """
-        if not name.startswith("__"):
-            self._compute(*self._parameters)
-            if name in self.__dict__:
-                return self.__dict__[name]
-        raise AttributeError(f"{type(self).__name__} has no attribute {name!r}")
 
     def _compute(self, align: int, pad_to: int | None, order: str) -> None:
         cls = self.cls
