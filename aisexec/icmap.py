@@ -27,6 +27,9 @@ CODES = {type: struct.Struct(code) for type, code in NUMBER_FORMATS.items()}
 ENTRY_SIZE = 256
 """The approximate memory in bytes that a key uses in addition to its name and value."""
 
+SEARCHED_PREFIXES_MAX = 64
+"""Up to this many tracked prefixes, a changed key is first compared with all, because most match none."""
+
 CONFIGURED = (
     "logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.", "nozzle.",
     "amf.", "lck.", "ckpt.", "evt.", "msg.", "kv.", "rights.",
@@ -155,7 +158,7 @@ class Icmap:
         self.revision = 0
         """The number of changes so far. What a reader has derived from the map is valid while this stays."""
         self._read_only: set[str] = set()
-        self._read_only_prefixes: set[str] = set()
+        self._read_only_prefixes: tuple[str, ...] = ()
         self._configured_by_clients: set[str] = set()
         """The keys under a CONFIGURED prefix that clients have created."""
         self._serial = 0
@@ -219,7 +222,7 @@ class Icmap:
         self._values[key] = new
         before = None if old is None else _read(old)
         self._size += len(value.data) - len(before.data if before is not None else b"")
-        self._notify(Change(key, TrackEvent.ADD if before is None else TrackEvent.MODIFY, before, value))
+        self._notify(key, before, value)
 
     def provide(self, key: str, read: Callable[[], Value]) -> None:
         """Create a key whose value is computed by `read` whenever it is read.
@@ -234,7 +237,7 @@ class Icmap:
         if not known:
             value = read()
             self._size += len(value.data)
-            self._notify(Change(key, TrackEvent.ADD, None, value))
+            self._notify(key, None, value)
 
     def delete(self, key: str) -> None:
         """Remove a key, or raise MapError NOT_EXIST."""
@@ -245,7 +248,7 @@ class Icmap:
         self._keys.remove(key)
         self._size -= len(old.data) + len(key) + ENTRY_SIZE
         self._configured_by_clients.discard(key)
-        self._notify(Change(key, TrackEvent.DELETE, old, None))
+        self._notify(key, old, None)
 
     def _add_key(self, key: str) -> None:
         check_key(key)
@@ -269,11 +272,14 @@ class Icmap:
 
     def protect(self, key: str, *, prefix: bool = False) -> None:
         """Make a key, or with `prefix` all keys that start with it, read-only for clients."""
-        (self._read_only_prefixes if prefix else self._read_only).add(key)
+        if prefix:
+            self._read_only_prefixes += (key,)
+        else:
+            self._read_only.add(key)
 
     def is_read_only(self, key: str) -> bool:
         """Return whether the key, which need not exist, is read-only for clients."""
-        return key in self._read_only or any(key.startswith(prefix) for prefix in self._read_only_prefixes)
+        return key in self._read_only or key.startswith(self._read_only_prefixes)
 
     def client_set(self, key: str, value: Value) -> None:
         """Like `set()`, but also raise ACCESS for a read-only key and NO_MEMORY if a limit is reached.
@@ -342,15 +348,17 @@ class Icmap:
         if not group:
             del groups[track.key]
 
-    def _notify(self, change: Change) -> None:
+    def _notify(self, key: str, old: Value | None, new: Value | None) -> None:
         """Call the matching tracks in corosync's order: the exact key, then longer prefixes before shorter.
 
         Tracks on the same prefix are called oldest first; those on a key or on the whole map, newest first.
         """
         self.revision += 1
-        if not self._live:
+        may_match = len(self._prefixes) > SEARCHED_PREFIXES_MAX or key.startswith(tuple(self._prefixes))
+        if not (may_match or key in self._exact or self._everything):
             return
-        key = change.key
+        kind = TrackEvent.ADD if old is None else TrackEvent.DELETE if new is None else TrackEvent.MODIFY
+        change = Change(key, kind, old, new)
         tracks = list(reversed(self._exact.get(key, NO_TRACKS).values()))
         prefixes: Iterable[str] = (key[:length] for length in range(len(key), 0, -1))
         if len(self._prefixes) < len(key):
@@ -371,7 +379,7 @@ TYPES = {type.value: type for type in ValueType}
 
 
 def _read(stored: bytes | Callable[[], Value]) -> Value:
-    return Value(TYPES[stored[0]], stored[1:]) if isinstance(stored, bytes) else stored()
+    return tuple.__new__(Value, (TYPES[stored[0]], stored[1:])) if isinstance(stored, bytes) else stored()
 
 
 def is_key(key: str) -> bool:

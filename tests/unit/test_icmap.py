@@ -288,3 +288,20 @@ def test_callback_may_delete_new_key(map: Icmap, monkeypatch: pytest.MonkeyPatch
     for number in range(3):
         map.client_set(f"totem.{number}", u8(1))
     assert len(map) == 0
+
+
+@pytest.mark.parametrize("others", [0, icmap.SEARCHED_PREFIXES_MAX])
+def test_only_tracked_keys_are_reported_but_all_changes_are_counted(map: Icmap, others: int) -> None:
+    changes: list[Change] = []
+    for prefix in ("a.", *(f"other{number}." for number in range(others))):
+        map.track(prefix, changes.append, prefix=True)
+    for key in ("a.key", "b.key"):
+        map.set(key, u8(1))
+        map.set(key, u8(2))
+        map.delete(key)
+    assert map.revision == 6
+    assert changes == [
+        Change("a.key", TrackEvent.ADD, None, u8(1)),
+        Change("a.key", TrackEvent.MODIFY, u8(1), u8(2)),
+        Change("a.key", TrackEvent.DELETE, u8(2), None),
+    ]

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from aisexec.icmap import ALL, Change, Icmap, MapError, Track, TrackEvent, Value, ValueType
+from aisexec.icmap import ALL, TYPES, Change, Icmap, MapError, Track, TrackEvent, Value, ValueType
 from aisexec.services.corosync.cmap.stats_map import StatsMap, StatsTrack
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.cmap import VALUE_MAX
@@ -95,15 +95,13 @@ def client_value(type: int, data: bytes) -> Value:
 
     Raise MapError with INVALID_PARAM if the value is invalid.
     """
-    try:
-        kind = ValueType(type)
-    except ValueError:
-        raise MapError(CsError.INVALID_PARAM, f"unknown value type {type}") from None
+    if (kind := TYPES.get(type)) is None:
+        raise MapError(CsError.INVALID_PARAM, f"unknown value type {type}")
     if len(data) > VALUE_MAX:
         raise MapError(CsError.INVALID_PARAM, f"{len(data)} bytes, at most {VALUE_MAX}")
     if kind is ValueType.STRING and not data.endswith(b"\0"):
         data += b"\0"
-    return Value(kind, data)
+    return tuple.__new__(Value, (kind, data))
 
 
 @dataclass(slots=True)

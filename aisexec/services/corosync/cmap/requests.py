@@ -36,9 +36,7 @@ from aisexec_ipc.layouts.cmap import (
     VALUE_MAX,
     CmapRequest,
     CmapResponse,
-    GetResponse,
     HandleResponse,
-    IterNextResponse,
     Map,
     Notification,
     StoredValue,
@@ -47,6 +45,9 @@ from aisexec_ipc.layouts.cmap import (
 )
 
 Handler = Callable[[Client, CmapClient, bytes], None]
+
+# The frequent calls use these globals and pack no named tuple, because both are faster.
+_OK, _SET, _GET, _ITER_NEXT = CsError.OK, CmapResponse.SET, CmapResponse.GET, CmapResponse.ITER_NEXT
 
 NOTHING = StoredValue(0, b"")
 FOR_ROOT = re.compile(
@@ -122,27 +123,26 @@ class CmapRequests:
     def _set(self, client: Client, state: CmapClient, message: bytes) -> None:
         request = SET_REQUEST.unpack(message)
         value = payload(message, SET_REQUEST.size, request.value_len)
-        key = name(key_name(request))
-        self._change(client, CmapResponse.SET, key, lambda: state.view.set(key, request.type, value))
+        self._change(client, _SET, name(key_name(request)), state.view.set, request.type, value)
 
     def _delete(self, client: Client, state: CmapClient, message: bytes) -> None:
         key = name(key_name(KEY_REQUEST.unpack(message)))
-        self._change(client, CmapResponse.DELETE, key, lambda: state.view.delete(key))
+        self._change(client, CmapResponse.DELETE, key, state.view.delete)
 
     def _adjust(self, client: Client, state: CmapClient, message: bytes) -> None:
         request = ADJUST_INT_REQUEST.unpack(message)
         key = name(key_name(request))
-        self._change(client, CmapResponse.ADJUST_INT, key, lambda: state.view.adjust(key, request.step))
+        self._change(client, CmapResponse.ADJUST_INT, key, state.view.adjust, request.step)
 
-    def _change(self, client: Client, response: CmapResponse, key: str, what: Callable[[], None]) -> None:
+    def _change(self, client: Client, ident: int, key: str, what: Callable[..., None], *how: object) -> None:
         try:
             if client.uid and FOR_ROOT.fullmatch(key):
                 raise MapError(CsError.ACCESS, f"only root may change {key}")
-            what()
-            error = CsError.OK
+            what(key, *how)
+            error = _OK
         except MapError as refused:
             error = refused.error
-        self._context.respond(client.id, pack_response(response, error))
+        self._context.respond(client.id, pack_response(ident, error))
 
     def _get(self, client: Client, state: CmapClient, message: bytes) -> None:
         """Respond with a value, padded to the caller's buffer size. A size of 0 asks only for the length."""
@@ -151,14 +151,12 @@ class CmapRequests:
         value = None if client.uid and SECRET.fullmatch(key) else state.view.get(key)
         if value is None or 0 < room < len(value.data):
             error = CsError.NOT_EXIST if value is None else CsError.INVALID_PARAM
-            answer = GetResponse(CmapResponse.GET, GET_RESPONSE.size, error, 0, 0)
-            self._context.respond(client.id, GET_RESPONSE.pack(answer))
+            self._context.respond(client.id, GET_RESPONSE.struct.pack(_GET, GET_RESPONSE.size, error, 0, 0))
             return
         room = min(room, VALUE_MAX + 1)  # no value is longer, and clients accept a shorter response
-        size = GET_RESPONSE.size + room
-        answer = GetResponse(CmapResponse.GET, size, CsError.OK, len(value.data), value.type)
+        head = GET_RESPONSE.struct.pack(_GET, GET_RESPONSE.size + room, _OK, len(value.data), value.type)
         content = value.data.ljust(room, b"\0") if room else b""
-        self._context.respond(client.id, GET_RESPONSE.pack(answer) + content)
+        self._context.respond(client.id, head + content)
 
     # ------------------------------------------------------------- iterations
 
@@ -173,19 +171,18 @@ class CmapRequests:
 
     def _iter_next(self, client: Client, state: CmapClient, message: bytes) -> None:
         iteration = state.iterations.get(HANDLE_REQUEST.unpack(message).handle)
-        key, size, kind, error = None, 0, 0, CsError.BAD_HANDLE
+        key, size, kind = None, 0, 0
         if iteration is not None:
-            key, error = state.view.next_key(iteration.last, iteration.prefix), CsError.NO_SECTIONS
+            key = state.view.next_key(iteration.last, iteration.prefix)
             while client.uid and key is not None and SECRET.fullmatch(key):
                 key = state.view.next_key(key, iteration.prefix)
             if key is not None:
-                iteration.last, error = key, CsError.OK
+                iteration.last = key
                 size, kind = state.view.listed(key)
         raw = (key or "").encode()
-        answer = IterNextResponse(
-            CmapResponse.ITER_NEXT, ITER_NEXT_RESPONSE.size, error, len(raw), raw, size, kind
-        )
-        self._context.respond(client.id, ITER_NEXT_RESPONSE.pack(answer))
+        error = _OK if key is not None else CsError.BAD_HANDLE if iteration is None else CsError.NO_SECTIONS
+        answer = _ITER_NEXT, ITER_NEXT_RESPONSE.size, error, len(raw), raw, size, kind
+        self._context.respond(client.id, ITER_NEXT_RESPONSE.struct.pack(*answer))
 
     def _iter_finalize(self, client: Client, state: CmapClient, message: bytes) -> None:
         known = state.iterations.pop(HANDLE_REQUEST.unpack(message).handle, None)
@@ -253,7 +250,7 @@ class CmapRequests:
 
 def name(raw: bytes) -> str:
     """Decode a key up to its first NUL. Latin-1 keeps invalid bytes from matching any valid key."""
-    return raw.split(b"\0")[0].decode("latin-1")
+    return raw.partition(b"\0")[0].decode("latin-1")
 
 
 def stored(value: Value | None) -> StoredValue:
