@@ -22,7 +22,6 @@ from aisexec_ipc.layouts.quorum import (
     MODEL_GETTYPE_REQUEST,
     SERVICE_NAME,
     TRACKSTART_REQUEST,
-    GetquorateResponse,
     GettypeResponse,
     QuorumModel,
     QuorumRequest,
@@ -38,6 +37,11 @@ from aisexec_ipc.structure import NamedTuple
 LINE_WIDTH = 63
 """Width at which lists of node ids wrap in the log. It matches corosync, because scripts parse these lines.
 """
+
+_QUORATE_ANSWERS = [
+    GETQUORATE_RESPONSE.struct.pack(QuorumResponse.GETQUORATE, GETQUORATE_RESPONSE.size, CsError.OK, quorate)
+    for quorate in (False, True)
+]
 
 
 class Forecast(NamedTuple):
@@ -161,10 +165,7 @@ class Quorum(Service):
     # Requests.
 
     def _getquorate(self, client: Client, message: bytes) -> None:
-        answer = GetquorateResponse(
-            QuorumResponse.GETQUORATE, GETQUORATE_RESPONSE.size, CsError.OK, self.quorate
-        )
-        self.context.respond(client.id, GETQUORATE_RESPONSE.pack(answer))
+        self.context.respond(client.id, _QUORATE_ANSWERS[self.quorate])
 
     def _trackstart(self, client: Client, message: bytes) -> None:
         """Start tracking. As in corosync, the current state is sent first, even if the call then fails."""

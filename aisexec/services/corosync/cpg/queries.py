@@ -46,6 +46,8 @@ class CpgQueries:
         # Snapshots of the current table, shared between iterations.
         self._snapshots: dict[int, list[Process]] = {}
         self._version = -1
+        self._membership: tuple[bytes, int, bytes] = b"", -1, b""
+        """The last request for a group's members, the table's version at that time, and the answer."""
         self._log_limit = RateLimit(LOG_INTERVAL)
         self.iterations_dropped = 0
         """The number of iterations dropped because their client had too many entries open."""
@@ -55,9 +57,13 @@ class CpgQueries:
         self._drop_iterations(cpg)
 
     def membership_get(self, cpg: CpgClient, message: bytes) -> None:
-        group = _group_asked_for(MEMBERSHIP_GET_REQUEST.unpack(message))
-        members = self._processes.members(group)[:MEMBERSHIP_LIST_MAX]
-        self._context.respond(cpg.client.id, pack_membership([Address(p.nodeid, p.pid) for p in members]))
+        request, version, answer = self._membership
+        if version != self._processes.version or message != request:
+            group = _group_asked_for(MEMBERSHIP_GET_REQUEST.unpack(message))
+            members = self._processes.members(group)[:MEMBERSHIP_LIST_MAX]
+            answer = pack_membership([Address(p.nodeid, p.pid) for p in members])
+            self._membership = message[: MEMBERSHIP_GET_REQUEST.size], self._processes.version, answer
+        self._context.respond(cpg.client.id, answer)
 
     def local_get(self, cpg: CpgClient, message: bytes) -> None:
         answer = LocalGetResponse(

@@ -483,3 +483,21 @@ def test_iterations_show_the_table_as_it_was(monkeypatch: pytest.MonkeyPatch) ->
     assert node.cpg.processes.members(b"g") == [ours, other, theirs]
     node.process(PROCLEAVE, 1, 2)
     assert node.cpg.processes.members(b"g") == [ours, theirs]
+
+
+def test_repeated_membership_query_follows_the_table_and_the_group() -> None:
+    node = Node()
+    node.ring([1, 2], [1])
+    node.join(1, 10)
+
+    def pids(group: bytes) -> list[int]:
+        layout = cpg.MEMBERSHIP_GET_REQUEST
+        request = cpg.MembershipGetRequest(CpgRequest.MEMBERSHIP_GET, layout.size, len(group), group)
+        node.request(1, CpgRequest.MEMBERSHIP_GET, layout.pack(request))
+        return [member.pid for member in cpg.unpack_membership(node.context.answers[-1][1])]
+
+    assert [pids(group) for group in (b"g", b"g", b"h", b"g")] == [[10], [10], [], [10]]
+    node.process(PROCJOIN, 2, 20)
+    assert pids(b"g") == [10, 20]
+    node.ring([1], [1])
+    assert pids(b"g") == [10]
