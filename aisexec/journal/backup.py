@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from aisexec.journal.limits import COMMIT_BYTES_MAX
+from aisexec.journal.offline import read_entries
 from aisexec.journal.records import (
     FORMAT,
     MAGIC,
     NO_SEGMENT,
+    RECORD_OVERHEAD,
     SECTOR,
     VERSION_BITS,
+    Fields,
     Kind,
-    Record,
     SegmentHeader,
     commit_header,
     pack_commit,
@@ -21,7 +23,7 @@ from aisexec.journal.records import (
     pack_segment_header,
     segment_salt,
 )
-from aisexec.journal.recovery import Value, recover
+from aisexec.journal.recovery import Value
 from aisexec.journal.segment_reader import DamageError, SegmentReader
 from aisexec.journal.steps import ReadSegment, Stored
 
@@ -36,21 +38,22 @@ def pack_backup(entries: Mapping[bytes, Value], salt: int) -> Iterator[bytes]:
     header = SegmentHeader(MAGIC, *versions, salt, NUMBER, NO_SEGMENT, NO_SEGMENT, 0, 0, NUMBER)
     yield pack_segment_header(header)
     serial = lsn = 0
-    for batch in _batches(Record(Kind.PUT, key, 0, bytes(value)) for key, value in entries.items()):
+    for batch in _batches(entries):
         serial, lsn = serial + 1, lsn + len(batch)
         yield pack_commit(salt, serial, lsn, NUMBER, batch)
     yield pack_confirmation(salt, serial + 1, lsn, NUMBER)
 
 
-def _batches(records: Iterable[Record]) -> Iterator[list[Record]]:
-    batch: list[Record] = []
-    size = 0
-    for record in records:
-        if batch and size + record.size > COMMIT_BYTES_MAX:
+def _batches(entries: Mapping[bytes, Value]) -> Iterator[list[Fields]]:
+    batch: list[Fields] = []
+    size, put = 0, Kind.PUT
+    for key, value in entries.items():
+        added = RECORD_OVERHEAD + len(key) + len(value)
+        if batch and size + added > COMMIT_BYTES_MAX:
             yield batch
             batch, size = [], 0
-        batch.append(record)
-        size += record.size
+        batch.append((put, key, 0, bytes(value)))
+        size += added
     if batch:
         yield batch
 
@@ -64,7 +67,7 @@ def unpack_backup(content: bytes) -> dict[bytes, Value]:
     end = commit_header(content, segment.end, segment.header.salt)
     if end is None or not end.confirms or len(content) != segment.end + SECTOR:
         raise DamageError(f"it is damaged or truncated at byte {segment.end} of {len(content)}")
-    return recover(files).entries
+    return read_entries(files)[0]
 
 
 def _read_to_the_end(segment: SegmentReader) -> Iterator[ReadSegment]:

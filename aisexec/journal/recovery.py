@@ -64,6 +64,11 @@ class Recovery:
         except DamageError as error:
             return Recovered(self._entries, str(error), Start(self._salt, sizes, (min(sizes), max(sizes))))
         index = LiveIndex()
+        yield from self._fill_index(index)
+        start = Start(self._salt, sizes, (chain[0], chain[-1]), True, last.serial, last.lsn, index)
+        return Recovered(self._entries, "", start)
+
+    def _fill_index(self, index: LiveIndex) -> Iterator[None]:
         # Rehashing a dictionary of a million keys takes 50 ms, so the index fills one after the other.
         for count, (key, value) in enumerate(self._entries.items(), 1):
             index.add(key, len(value))
@@ -74,8 +79,6 @@ class Recovery:
             if count % (2 * RECORDS_PER_SLICE) == 0:
                 yield None
         self._segment_of.clear()
-        start = Start(self._salt, sizes, (chain[0], chain[-1]), True, last.serial, last.lsn, index)
-        return Recovered(self._entries, "", start)
 
     def _open(self, number: int) -> Generator[ReadSegment, None, SegmentReader]:
         if number not in self._sizes:
@@ -142,7 +145,12 @@ class Recovery:
 
 def recover(files: Files) -> Recovered:
     """Run a whole `Recovery` at once. Raises FormatError for the format of a newer version."""
-    steps = Recovery(files.sizes, files.salt).steps()
+    return run_at_once(Recovery(files.sizes, files.salt), files)
+
+
+def run_at_once(recovery: Recovery, files: Files) -> Recovered:
+    """Run all steps of a recovery on its files."""
+    steps = recovery.steps()
     while True:
         try:
             step = next(steps)
