@@ -92,8 +92,8 @@ def _summaries(items: Sequence[stored.Item]) -> list[dict[str, Any]]:
             "name": decode(item.name),
             "kind": item.kind,
             "parts": len(item.parts),
-            "bytes": sum(len(part.data) for part in item.parts),
-            "changed": max((part.changed / 1e9 for part in item.parts if part.changed), default=None),
+            "bytes": item.size,
+            "changed": max((time / 1e9 for time in item.times if time), default=None),
         }
         for item in items
     ]

@@ -6,8 +6,10 @@ import os
 import struct
 import sys
 import time
+from collections import UserList
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import cached_property
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
@@ -18,8 +20,9 @@ from aisexec.host.lock import LockError, NodeLock
 from aisexec.host.state import StateError, enter_state_directory
 from aisexec.host.stored_files import StoredFiles
 from aisexec.journal.backup import NUMBER, pack_backup, unpack_backup
+from aisexec.journal.offline import read_entries
 from aisexec.journal.records import FormatError, segment_header
-from aisexec.journal.recovery import DamageError, Recovered, recover
+from aisexec.journal.recovery import DamageError, Value
 from aisexec.journal.steps import NewSegment
 from aisexec.services.data.ckpt.records import PREFIX as CHECKPOINTS
 from aisexec.services.data.ckpt.records import load_checkpoints
@@ -38,7 +41,9 @@ from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE
 from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE
 from aisexec.services.failover.amf.table.restored import restored_attributes
 from aisexec_ipc.kv import REVISION_JUMP
+from aisexec_ipc.kv_codec import Reader
 from aisexec_ipc.layouts.msg import parts_of
+from aisexec_tools.common._key_count import count_keys
 from aisexec_tools.common.tables import print_table, shown
 from libais._common.sa_types import decode
 from libais.errors import CsException
@@ -81,12 +86,44 @@ class Part(NamedTuple):
     """Time of the last change in nanoseconds since 1970. It is 0 for a key, which has none."""
 
 
+class _Keys(UserList[Part]):
+    """The keys of a store, which are decoded only if more than their number and size is needed."""
+
+    def __init__(self, entries: Mapping[bytes, Value], count: int, size: int) -> None:
+        self._entries, self._count, self.size = entries, count, size
+
+    def __len__(self) -> int:
+        return self._count
+
+    @cached_property
+    def data(self) -> list[Part]:  # type: ignore[override]
+        return self._decoded(sorted(key for key in self._entries if key.startswith(kv_records.KEY_PREFIX)))
+
+    def named(self, name: str) -> list[Part]:
+        """Return a list with the key of this name, if there is one."""
+        key = kv_records.KEY_PREFIX + name.encode("utf-8", "surrogateescape")
+        return self._decoded([key] if key in self._entries else [])
+
+    def _decoded(self, keys: list[bytes]) -> list[Part]:
+        return [Part(*Reader(bytes(self._entries[key])).entry()[:2], 0) for key in keys]
+
+
 class Item(NamedTuple):
     """A stored checkpoint or queue, or the key-value store."""
 
     kind: str
     name: bytes
-    parts: list[Part]
+    parts: Sequence[Part]
+
+    @property
+    def size(self) -> int:
+        """The bytes of data in all parts."""
+        return self.parts.size if isinstance(self.parts, _Keys) else sum(len(one.data) for one in self.parts)
+
+    @property
+    def times(self) -> list[int]:
+        """The times at which the parts have changed. Keys have none."""
+        return [] if self.kind == STORE else [part.changed for part in self.parts]
 
 
 class DaemonStatus(NamedTuple):
@@ -121,7 +158,7 @@ def state_directory() -> str:
 
 def read(file: str | None) -> Mapping[bytes, bytes | bytearray]:
     """Return the entries of a backup, or of this node's journal even if that is incomplete."""
-    return read_backup(file) if file else read_node(JournalFiles(state_directory())).entries
+    return read_backup(file) if file else read_node(JournalFiles(state_directory()))
 
 
 def read_backup(path: str) -> dict[bytes, bytes | bytearray]:
@@ -146,25 +183,24 @@ def _read_kept_journal(path: str) -> dict[bytes, bytes | bytearray]:
     """Return the entries of a journal's folder as those of a backup, even if they are incomplete."""
     files = JournalFiles(path)
     files.path = path
-    entries = read_node(files).entries
+    entries = read_node(files)
     if VIEW not in entries:
         raise Failure(f"{path} is a directory without a journal. Name a backup file.")
     view, position, _ = unpack_record(entries[VIEW])
     return entries | {VIEW: pack_record(view, position, complete=True)}
 
 
-def read_node(files: JournalFiles) -> Recovered:
-    """Recover this node's journal, which the daemon may be writing. Raises Failure or StateError."""
+def read_node(files: JournalFiles) -> dict[bytes, Value]:
+    """Return the entries of a journal, which the daemon may be writing. Raises Failure or StateError."""
     for attempts_left in reversed(range(READ_ATTEMPTS)):
         try:
-            found = recover(files.read())
+            entries, damage = read_entries(files.read())
         except StateError:
             if not attempts_left:
                 raise
         else:
-            if not found.damage:
-                return found
-            damage = found.damage
+            if not damage:
+                return entries
         time.sleep(READ_PAUSE)
     raise Failure(
         f"The journal in {files.path} is damaged: {damage}. The daemon will fetch the state from the other"
@@ -174,7 +210,8 @@ def read_node(files: JournalFiles) -> Recovered:
 
 def items(entries: Mapping[bytes, bytes | bytearray]) -> list[Item]:
     """Return the checkpoints, the queues and the store in the journal entries, sorted by kind and name."""
-    checkpoints = {key: value for key, value in entries.items() if key.startswith(CHECKPOINTS)}
+    others, size, leases = count_keys(entries, kv_records.KEY_PREFIX)
+    checkpoints = {key: value for key, value in others.items() if key.startswith(CHECKPOINTS)}
     found = []
     try:
         loaded = list(load_checkpoints(checkpoints, 0.0))
@@ -185,19 +222,28 @@ def items(entries: Mapping[bytes, bytes | bytearray]) -> list[Item]:
             Part(key, bytes(each.data or b""), each.last_update) for key, each in checkpoint.sections.items()
         ]
         found.append(Item(CHECKPOINT, checkpoint.name, parts))
-    for queue, _ in load_queues({key: value for key, value in entries.items() if key.startswith(QUEUES)}):
+    for queue, _ in load_queues({key: value for key, value in others.items() if key.startswith(QUEUES)}):
         parts = [
             _message(priority, item) for priority, area in enumerate(queue.areas) for item in area.messages
         ]
         found.append(Item(QUEUE, queue.name, parts))
-    if of_store := {key: value for key, value in entries.items() if key.startswith(kv_records.PREFIX)}:
+    if len(others) < len(entries) or any(key.startswith(kv_records.PREFIX) for key in others):
         try:
-            keys = load_store(of_store).entries.values()
+            found.append(Item(STORE, STORE_NAME, _keys(entries, others, size, leases)))
         except (KeyError, ValueError, struct.error) as error:
             text = f"The stored state lacks a readable key-value store ({error})"
             raise Failure(f"{text}. Use another node or backup.") from None
-        found.append(Item(STORE, STORE_NAME, [Part(entry.key, entry.value, 0) for entry in keys]))
     return sorted(found, key=lambda item: item[:2])
+
+
+def _keys(
+    entries: Mapping[bytes, Value], others: Mapping[bytes, Value], size: int, leases: set[int]
+) -> Sequence[Part]:
+    """Return the store's keys, given the result of `count_keys`. Raises the errors of `load_store`."""
+    is_plain = not any(key.startswith((kv_records.KEY_PREFIX, kv_records.TOMBSTONE_PREFIX)) for key in others)
+    if is_plain and leases <= load_store(others).leases.keys():
+        return _Keys(entries, len(entries) - len(others), size)
+    return [Part(entry.key, entry.value, 0) for entry in load_store(entries).entries.values()]
 
 
 def _message(priority: int, item: bytes) -> Part:
@@ -208,14 +254,8 @@ def _message(priority: int, item: bytes) -> Part:
 def list_items(found: list[Item]) -> None:
     """Print a table with one row for each item."""
     rows = [
-        (
-            shown(item.name),
-            item.kind,
-            str(len(item.parts)),
-            str(sum(len(part.data) for part in item.parts)),
-            local_time(max((part.changed for part in item.parts), default=0)),
-        )
-        for item in found
+        (shown(one.name), one.kind, str(len(one.parts)), str(one.size), local_time(max(one.times, default=0)))
+        for one in found
     ]
     print_table(("name", "kind", "parts", "bytes", "changed"), rows)
     if not rows:
@@ -232,7 +272,8 @@ def items_named(found: list[Item], name: str) -> list[Item]:
 
 def section_data(named: list[Item], section: str) -> bytes:
     """Return the data of a section or a key of the items `named`. Raises Failure."""
-    sections = [part for item in named if item.kind != QUEUE for part in item.parts]
+    lists = [item.parts for item in named if item.kind != QUEUE]
+    sections = [part for some in lists for part in (some.named(section) if isinstance(some, _Keys) else some)]
     data = next((part.data for part in sections if decode(part.name) == section), None)
     if data is None:
         part = "key" if named[0].kind == STORE else "section"
@@ -287,7 +328,7 @@ def backup(path: str, query_daemon: Callable[[], DaemonStatus], warn: Callable[[
         raise Failure(f"{text} Run the backup on another node.")
     if status.is_catching_up:
         raise Failure("This node is still catching up. Wait for that, or run the backup on another node.")
-    entries = read_node(JournalFiles(state_dir)).entries
+    entries = read_node(JournalFiles(state_dir))
     if status.stale_because and VIEW not in entries:
         raise Failure(f"This node has no durable state and {status.stale_because}. Back up another node.")
     if status.stale_because:
@@ -344,8 +385,7 @@ def restore(path: str, confirm: Callable[[list[Item]], None] = lambda _: None) -
     lock.acquire()
     try:
         files = JournalFiles(state_dir)
-        found = recover(files.read())
-        if found.entries or found.damage:
+        if any(read_entries(files.read())):
             raise Failure(
                 f"This node already has durable state in {files.path}. To discard it, move this folder away"
                 " on all nodes."
