@@ -17,6 +17,8 @@ cdef class NodeState(Batches):
     cdef public CoreState core
     cdef public Multicasts multicasts
     cdef public object next_journal_step
+    cdef public long long expected_requests
+    cdef public double message_expected_at
 
     cdef double next_due(self) noexcept
     cpdef object next_timer(self)

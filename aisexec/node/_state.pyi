@@ -31,6 +31,10 @@ class NodeState(Batches):
     multicasts: Multicasts
     next_journal_step: Callable[[], Step | None] | None
     """A callback that is called once, after all received messages have been delivered."""
+    expected_requests: int
+    """The calls of `Context.expect_request` since the turn last reset this count."""
+    message_expected_at: float
+    """The time of the last call of `Context.expect_message`."""
 
     def next_timer(self) -> float | None:
         """Return the time at which `handle_timer` must be called next."""

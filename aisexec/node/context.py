@@ -69,6 +69,8 @@ class Node(Protocol):
     exit_status: ExitStatus
     joined_in: dict[int, int]
     services: dict[int, Service]
+    expected_requests: int
+    message_expected_at: float
 
     @property
     def ring_has_quorum(self) -> bool: ...
@@ -284,6 +286,12 @@ class ServiceContext:
 
     def want_token(self) -> None:
         self._executive.call_when_token_passed()
+
+    def expect_request(self) -> None:
+        self._executive.expected_requests += 1
+
+    def expect_message(self) -> None:
+        self._executive.message_expected_at = self._executive.now
 
     def store_expected_votes(self, votes: int) -> None:
         self._executive.emit(StoreExpectedVotes(votes))

@@ -269,6 +269,12 @@ class Context(Protocol):
     def want_token(self) -> None:
         """Arrange for `Service.token_passed` to be called after the next token visit."""
 
+    def expect_request(self) -> None:
+        """Note that the client that was just answered streams, so that a token visit may wait for more."""
+
+    def expect_message(self) -> None:
+        """Note that a client is likely to answer the message being delivered, so that the token may wait."""
+
     def store_expected_votes(self, votes: int) -> None:
         """Persist the number of expected votes."""
 

@@ -164,6 +164,10 @@ class StageContext:
     def want_token(self) -> None:
         self.token_wanted = True
 
+    def expect_request(self) -> None: ...
+
+    def expect_message(self) -> None: ...
+
     def store_expected_votes(self, votes: int) -> None:
         self.stored_votes.append(votes)
 
