@@ -16,6 +16,9 @@ longest holds. Those marked † apply only if all nodes run aisexec.
 
 * Streaming (`pacing`): 0.9 ms per rotation, tripled for a sole sender, if clients send over 10,000 messages
   per second.
+* Streams of calls (`pacing`): as long as for streaming, while clients follow one `saMsgMessageSendAsync` with
+  another. It is tripled only if no other client of the node has called for at least 5 ms. There is no
+  hold for a queue group, or for a queue that another client reads and that is over a quarter full.
 * Request-reply (`pacing`): 1 ms, or 2 ms on a slow ring. The other nodes receive the message no later than
   they otherwise would.
 * Relocking: 1 ms per visit, while a client keeps releasing and requesting a lock that the node grants
@@ -43,6 +46,7 @@ order, and extend tests/unit/node/test_order.py.
   messages are delivered before a new configuration.
 * Once a connection's request is deferred, all its later requests wait in `held`.
 * `send_early` sends the whole queue from its start, numbered as in a normal visit.
+* `Turn.gather` takes requests and writes answers as a visit does. Its messages join the send queue's end.
 * Events go directly to a client's ring only if its `event_queue` is empty. A turn writes its events before
   its replies.
 * The compiled handlers of checkpoints, events and locks leave a request to Python if the client has a call in

@@ -30,6 +30,9 @@ cdef class Clients:
     cdef long skips_left
     # The clients that have been answered since the turn last collected this set.
     cdef set answered
+    # The socket of the last request, and when a request last came from another socket than the one before.
+    cdef int caller
+    cdef double caller_changed_at
 
     cdef bint are_polled(self) except -1
     cdef Py_ssize_t queued_bytes(self) except -1

@@ -292,6 +292,8 @@ cdef class Clients:
             self.more = True
             return 0
         conn.unread = unread
+        if conn.fd != self.caller:
+            self.caller, self.caller_changed_at = conn.fd, self.executive.now
         known = self.executive.clients.get(conn.id)
         if known is not None:
             head = (<dict>known[1].heads).get(conn.id)

@@ -5,6 +5,10 @@ that time is taken from the clients, which then send even less. A member whose c
 not enough to fill the visit, therefore keeps the token briefly. This is Nagle's idea, except that an
 occasional single message never waits.
 
+Streams of calls: a client of `saMsgMessageSendAsync` waits for each answer, so a pause brings only one more
+request. The visit instead answers and takes such requests in turn, for as long as the pauses would last
+(`Turn.gather`). The service names these requests, so the token waits for no other client in this way.
+
 Request-reply: a client that sends each message when it has received the previous one just misses the token
 and waits a whole rotation. Its node therefore multicasts and delivers the message early
 (`totem._visit.send_early`) and holds the token for the next one. It does so only if that usually comes soon

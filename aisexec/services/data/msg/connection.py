@@ -43,6 +43,8 @@ class Connection:
     """The SA_TRACK_* flags of each group that the client tracks."""
     in_flight: int = 0
     """The number of asynchronous calls whose operations have not been delivered yet."""
+    longest: int = 0
+    """An upper limit of the data size of the sends among them."""
     deferred: deque[Callable[[], None]] = field(default_factory=deque)
     """Requests deferred until earlier asynchronous calls finish, so that results arrive in call order."""
     allowance: int = 0

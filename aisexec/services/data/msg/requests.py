@@ -29,7 +29,7 @@ from aisexec.services.data.msg.messages import (
 )
 from aisexec.services.data.msg.persistence import Persistence
 from aisexec.services.data.msg.queries import Queries
-from aisexec.services.data.msg.queue import Queue
+from aisexec.services.data.msg.queue import Area, Queue
 from aisexec.services.data.msg.reader import Get, Reader
 from aisexec.services.data.msg.reading import SECOND, Reading, received
 from aisexec.services.data.msg.request_reply import ReplyWaits
@@ -408,11 +408,32 @@ class Requests:
             ticket = received(request, CsError.OK, ticket=sender_id)
             self._context.respond(conn.client.id, ticket)
         elif request == MsgRequest.SEND_ASYNC:
-            conn.in_flight += 1
+            self._begin_async_send(conn, destination, priority, size)
             self._answer(conn, request, CsError.OK)
         self.sent += 1
         pending = Pending(conn, request, number, not flags)
         self._submit_message(pending, Function.SEND, room, sender_id, about, tail, destination)
+
+    def _begin_async_send(self, conn: Connection, destination: bytes, priority: int, size: int) -> None:
+        """Count a send as in flight, and have the token wait for the next one unless a reader falls behind.
+
+        A full queue drops such a message, perhaps silently. The sender must be back at its ordinary pace well
+        before the queue is half full, because a reader then multicasts each removal and becomes slower.
+        """
+        conn.longest = max(conn.longest, size) if conn.in_flight else size
+        conn.in_flight += 1
+        queue = None if destination in self._table.groups else self._table.names.get(destination)
+        if queue is None:
+            return
+        reader = self.reading.of(queue)
+        has_other_reader = queue.opener is not None and (reader is None or reader.conn is not conn)
+        if not (has_other_reader and self._may_exceed(queue.areas[priority], conn, 0.25)):
+            self._context.expect_request()
+
+    def _may_exceed(self, area: Area, conn: Connection, share: float) -> bool:
+        """Return whether a client's sends in flight could fill an area beyond this share."""
+        size, messages = area.used + conn.in_flight * conn.longest, len(area.messages) + conn.in_flight
+        return size > share * area.size or messages > share * self.limits.messages
 
     def _submit_message(
         self,
