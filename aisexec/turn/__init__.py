@@ -47,6 +47,8 @@ order, and extend tests/unit/node/test_order.py.
 * Once a connection's request is deferred, all its later requests wait in `held`.
 * `send_early` sends the whole queue from its start, numbered as in a normal visit.
 * `Turn.gather` takes requests and writes answers as a visit does. Its messages join the send queue's end.
+* `saMsgMessageGet` overtakes its client's asynchronous sends only if all go to the queue being read, behind
+  its next message, and ask for no notification (`msg.requests`).
 * Events go directly to a client's ring only if its `event_queue` is empty. A turn writes its events before
   its replies.
 * The compiled handlers of checkpoints, events and locks leave a request to Python if the client has a call in

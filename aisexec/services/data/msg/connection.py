@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from aisexec.services.base.service import Client
+from aisexec.services.data.msg.queue import Area
 from aisexec.services.data.msg.table import Change
 from aisexec_ipc.layouts.msg import MsgChange
 from aisexec_ipc.structure import NamedTuple
@@ -45,6 +46,8 @@ class Connection:
     """The number of asynchronous calls whose operations have not been delivered yet."""
     longest: int = 0
     """An upper limit of the data size of the sends among them."""
+    stream: Area | None = None
+    """The area to which all those calls send, if they are all sends without a delivery notification."""
     deferred: deque[Callable[[], None]] = field(default_factory=deque)
     """Requests deferred until earlier asynchronous calls finish, so that results arrive in call order."""
     allowance: int = 0

@@ -30,6 +30,10 @@ MSG_MOVED_MAX: Final = 256
 MSG_IN_FLIGHT_MAX: Final = 4096
 """Senders get TRY_AGAIN while this many calls of their node are in flight. Jobs have such a limit, too."""
 
+MSG_OVERTAKEN_MAX: Final = 32
+MSG_OVERTAKEN_BYTES_MAX: Final = 256 * 1024
+"""A read waits for its client's asynchronous sends if more than this many, or these bytes, are in flight."""
+
 MSG_REFUSED_MAX: Final = 3 * MSG_IN_FLIGHT_MAX
 """Number of refusals to remember for each sending node. That covers its messages, jobs and moves in flight.
 """

@@ -13,7 +13,14 @@ from aisexec.services.base.tickets import BlockedCall, Tickets
 from aisexec.services.data.msg.codec import Function, pack_operation, pack_send
 from aisexec.services.data.msg.connection import Connection, Opened
 from aisexec.services.data.msg.held_requests import HeldRequests
-from aisexec.services.data.msg.limits import MSG_CALLS_MAX, MSG_IN_FLIGHT_MAX, MSG_TRACKS_MAX, Limits
+from aisexec.services.data.msg.limits import (
+    MSG_CALLS_MAX,
+    MSG_IN_FLIGHT_MAX,
+    MSG_OVERTAKEN_BYTES_MAX,
+    MSG_OVERTAKEN_MAX,
+    MSG_TRACKS_MAX,
+    Limits,
+)
 from aisexec.services.data.msg.messages import (
     Close,
     GroupCreate,
@@ -149,7 +156,6 @@ class Requests:
             MsgRequest.STATUS_GET: self._on_status_get,
             MsgRequest.GROUP_TRACK: self._on_group_track,
             MsgRequest.GROUP_TRACK_STOP: self._on_group_track_stop,
-            MsgRequest.GET: self._on_get,
             MsgRequest.GET_MANY: self._on_get_many,
             MsgRequest.CANCEL: self._on_cancel,
             MsgRequest.THRESHOLDS_GET: self._on_thresholds_get,
@@ -159,6 +165,7 @@ class Requests:
             MsgRequest.BROWSE: self._on_browse,
         }
         handlers = immediate | {number: self._deferring(handler) for number, handler in deferrable.items()}
+        handlers[MsgRequest.GET] = self._overtaking(self._deferring(self._on_get))
         served = {
             number: with_client_state(self._context, self.connections.__getitem__, handler)
             for number, handler in handlers.items()
@@ -210,6 +217,37 @@ class Requests:
 
         return handle
 
+    def _overtaking(self, deferring: Handler) -> Handler:
+        """Wrap the handler of GET, so that it does not wait for sends that cannot change its answer."""
+
+        def handle(conn: Connection, message: bytes) -> None:
+            if not conn.in_flight:
+                self._on_get(conn, message)
+                return
+            reader = self._reader(conn, _get_head(message)[2])
+            if reader is None or conn.stream is None or not self._may_overtake(reader, conn.stream):
+                deferring(conn, message)
+                return
+            self._on_get(conn, message)
+            if self._may_exceed(conn.stream, conn, 0.5):
+                self.reading.send_removals()  # as `Reader.is_far_ahead` would demand after those sends
+            self._context.expect_request()
+
+        return handle
+
+    def _may_overtake(self, reader: Reader, area: Area) -> bool:
+        """Return whether a reader's next message precedes all that its own client is sending to `area`.
+
+        The wait also paces a client that forwards messages to another queue, or whose ring or disks are slow.
+        """
+        conn, queue = reader.conn, reader.queue
+        if conn.deferred or queue.durable or self.reading.removes_first or self.reading.paused:
+            return False
+        if conn.in_flight > MSG_OVERTAKEN_MAX or conn.in_flight * conn.longest > MSG_OVERTAKEN_BYTES_MAX:
+            return False
+        priority, stored = reader.first()
+        return bool(stored) and area in queue.areas[priority:] and self._outbox.idle
+
     # Operations.
 
     def submit(self, operation: Operation, pending: Pending | None = None) -> int:
@@ -242,6 +280,7 @@ class Requests:
             self._answer(conn, request.id, error)
             return
         if request.id == MsgRequest.QUEUE_OPEN_ASYNC:
+            conn.stream = None
             conn.in_flight += 1
             self._answer(conn, request.id, CsError.OK)
         flags = request.open_flags | MsgOpenFlag.DURABLE * durable
@@ -408,21 +447,25 @@ class Requests:
             ticket = received(request, CsError.OK, ticket=sender_id)
             self._context.respond(conn.client.id, ticket)
         elif request == MsgRequest.SEND_ASYNC:
-            self._begin_async_send(conn, destination, priority, size)
+            self._begin_async_send(conn, destination, priority, size, is_silent=not flags)
             self._answer(conn, request, CsError.OK)
         self.sent += 1
         pending = Pending(conn, request, number, not flags)
         self._submit_message(pending, Function.SEND, room, sender_id, about, tail, destination)
 
-    def _begin_async_send(self, conn: Connection, destination: bytes, priority: int, size: int) -> None:
+    def _begin_async_send(
+        self, conn: Connection, destination: bytes, priority: int, size: int, *, is_silent: bool
+    ) -> None:
         """Count a send as in flight, and have the token wait for the next one unless a reader falls behind.
 
         A full queue drops such a message, perhaps silently. The sender must be back at its ordinary pace well
         before the queue is half full, because a reader then multicasts each removal and becomes slower.
         """
+        queue = None if destination in self._table.groups else self._table.names.get(destination)
+        area = queue.areas[priority] if queue is not None and is_silent else None
+        conn.stream = area if conn.stream is area or not conn.in_flight else None
         conn.longest = max(conn.longest, size) if conn.in_flight else size
         conn.in_flight += 1
-        queue = None if destination in self._table.groups else self._table.names.get(destination)
         if queue is None:
             return
         reader = self.reading.of(queue)
@@ -517,6 +560,7 @@ class Requests:
             self._answer(conn, request.id, error)
             return
         if request.id == MsgRequest.REPLY_ASYNC:
+            conn.stream = None
             conn.in_flight += 1
             self._answer(conn, request.id, CsError.OK)
         pending = Pending(conn, request.id, request.invocation, not request.flags)

@@ -158,6 +158,8 @@ class Results:
         if request in _ASYNC:
             conn.in_flight -= 1
             assert conn.in_flight >= 0, "an asynchronous call finished twice"
+            if not conn.in_flight:
+                conn.stream = None  # it would keep the messages of a deleted queue
             while conn.deferred and not conn.in_flight:
                 conn.deferred.popleft()()
 
