@@ -20,6 +20,10 @@ If the token shows that the node's own message is safe, that message is delivere
 next call leaves with the same token. Waits that are in vain back off, so a slow disk or client soon delays
 nothing (`Turn.linger`). A wait is worth more if the rotation that it saves is long, so the limits of these
 waits grow with the measured rotation.
+
+Replies: a node that gives a client a request or a reply of `saMsgMessageSendReceive` waits in the same way
+for the client's next message. For a while afterwards, it delivers what a token makes safe before it passes
+that token on, because only the delivery shows whether the next request or reply has come.
 """
 
 from __future__ import annotations
@@ -105,6 +109,9 @@ DISK_IN_USE: Final = 2.0
 
 Only the delivery shows whether they cause another write, for which the token should wait.
 """
+
+REPLIES_IN_USE: Final = 2.0
+"""For this many rotations after a service has expected a message, delivery precedes the token's passing."""
 
 TENTATIVE_MAX: Final = 0.001
 """The seconds for which clients may keep cancelling tentative messages, as in a loop of unlock and relock,
