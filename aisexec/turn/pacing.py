@@ -24,6 +24,8 @@ waits grow with the measured rotation.
 Replies: a node that gives a client a request or a reply of `saMsgMessageSendReceive` waits in the same way
 for the client's next message. For a while afterwards, it delivers what a token makes safe before it passes
 that token on, because only the delivery shows whether the next request or reply has come.
+If the next member is the sender, this node is the last to get the token, and needs no second visit to know
+that the message is safe. That saves the third rotation of a call.
 """
 
 from __future__ import annotations
