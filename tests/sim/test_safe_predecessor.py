@@ -36,6 +36,7 @@ def test_member_before_the_sender_delivers_first_if_it_exchanges_replies(has_rep
     assert mode(first) == (1 if has_replies else 2)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("seed", range(3))
 def test_no_message_counts_as_safe_while_a_member_lacks_it(seed):
     net, draw = exchanging_replies(seed), random.Random(seed)
