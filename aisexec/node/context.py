@@ -28,6 +28,7 @@ from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.base.service import Service, SyncWait
 from aisexec.services.base.slices import Slices
 from aisexec.services.base.timers import Alarm
+from aisexec.totem.sequence import distance
 from aisexec.totem.stack import Totem
 from aisexec.totem.types import Log, Stall
 from aisexec_ipc._event_batch import Batches
@@ -234,6 +235,15 @@ class ServiceContext:
 
     def cancel_multicast(self, parts: Sequence[bytes]) -> bool:
         return self._executive.cancel_multicast(parts)
+
+    @property
+    def delivery_mark(self) -> int:
+        return self._executive.totem.core.my_high_delivered
+
+    def have_all_received(self, mark: int) -> bool:
+        core = self._executive.totem.core
+        # The upper bound keeps an old mark from looking new when the sequence numbers wrap around.
+        return not 0 < distance(core.safe_aru, mark) <= distance(core.safe_aru, core.my_high_delivered)
 
     def respond(self, client: int, message: bytes) -> None:
         if message[_ERROR_AT] == _NO_RESOURCES:

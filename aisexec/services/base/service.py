@@ -223,6 +223,13 @@ class Context(Protocol):
         """Cancel the last multicast. Return False if it may have been sent, or another one has followed it.
         """
 
+    @property
+    def delivery_mark(self) -> int:
+        """A number that stands for all messages delivered so far. It is valid until the ring changes."""
+
+    def have_all_received(self, mark: int) -> bool:
+        """Return True if the token has shown what safe delivery would for the messages up to `mark`."""
+
     def respond(self, client: int, message: bytes) -> None:
         """Answer a synchronous request."""
 

@@ -105,6 +105,11 @@ class StageContext:
         self.sent.pop()
         return True
 
+    delivery_mark = 0
+
+    def have_all_received(self, mark: int) -> bool:
+        return True
+
     def members_with(self, service: int) -> frozenset[int]:
         return self.aisexec_members
 
