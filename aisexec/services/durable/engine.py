@@ -239,6 +239,15 @@ class Durable(Service):
         """Position of the last committed change."""
         return self._agreement.stored
 
+    def have_others_saved(self, position: int) -> bool:
+        """Return True if each of the other `nodes` has reported in this ring that it has written a change."""
+        agreement, here = self._agreement, self.context.nodeid
+        for nodeid in agreement.statuses:
+            saved = agreement.saved.get(nodeid)
+            if nodeid != here and (saved is None or not saved.complete or saved.position < position):
+                return False
+        return True
+
     @property
     def awaits_own_disk(self) -> bool:
         """True if this node is writing changes that are not committed yet."""

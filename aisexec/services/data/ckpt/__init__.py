@@ -56,4 +56,5 @@ Invariants
 * A change to a durable checkpoint is neither acknowledged nor readable before it is committed. The answer to
   a read is made at once, and sent when the changes that it shows are committed. A ring change discards it,
   and the read is served again.
+* With `guarantee: safe`, it is also neither acknowledged nor readable before all members have received it.
 """

@@ -156,6 +156,7 @@ cdef class OverwriteRequests:
         cdef OutboxState outbox = self.outbox
         cdef Pending pending = Pending.__new__(Pending)
         cdef Op op
+        cdef bint safe
         pending.user = user
         pending.function = OVERWRITE
         pending.checkpoint = checkpoint
@@ -173,7 +174,8 @@ cdef class OverwriteRequests:
         op.time = self.context.wall_time
         op.serial = max(<uint64_t>outbox.last_serial + 1, <uint64_t>(op.time // 1000))
         outbox.last_serial = op.serial
-        if self.context.multicast(((<char *>&op)[:sizeof(Op)], message), safe=outbox.safe):
+        safe = outbox.safe and not (checkpoint.durable and outbox.relies_on_receipts(OVERWRITE, checkpoint))
+        if self.context.multicast(((<char *>&op)[:sizeof(Op)], message), safe=safe):
             outbox.sent[op.serial] = pending
         else:
             outbox.unsent.append(pending)

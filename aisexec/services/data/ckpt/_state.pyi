@@ -64,7 +64,7 @@ class OutboxState:
     Operations from any other epoch are discarded.
     """
     safe: bool
-    """True if every operation uses safe delivery (ckpt.guarantee: safe)."""
+    """True if clients see a change only once all nodes have received it (ckpt.guarantee: safe)."""
     transitional: bool
     """True from a ring change until synchronisation ends.
 

@@ -22,6 +22,7 @@ and the protocol is in the package's docstring.
     quorum                        which changes were made under quorum
     transfer, receiver            state transfer to nodes with an incomplete copy
     persistence, records          durable checkpoints
+    receipts                      whether all nodes have received a durable change
     messages, codec               the messages and their encodings
     limits                        limits and their configuration keys
     _overwrites, _reads, _state   compiled fast paths
@@ -241,13 +242,15 @@ class Ckpt(Service):
             return False
         if self._outbox.waits_for_room or self._sender.waits_for_room or self._receiver.waits_for_room:
             return True
-        return self._quorum.wants_token
+        return self._quorum.wants_token or (self._persistence is not None and self._persistence.wants_token)
 
     def on_token_passed(self) -> None:
         if not self.wants_token:
             return
         self._quorum.announce()
         self._outbox.flush()
+        if self._persistence is not None and self._persistence.wants_token:
+            self._persistence.on_committed()
         if self._receiver.waits_for_room:
             self._receiver.advance()
         if self._sender.waits_for_room:
@@ -661,6 +664,8 @@ class Ckpt(Service):
             else:
                 self._expiry.watch_all(checkpoint)
         self._outbox.epoch = epoch_of(mark)
+        if self._persistence is not None:
+            self._persistence.receipts.on_merged()
         self._uploads.reset()
         incomplete = [checkpoint for checkpoint in table if checkpoint.incoming is not None]
         self._receiver.restart(incomplete, self._outbox.epoch)

@@ -10,11 +10,14 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Container, Iterator, Mapping
 
+from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.base.serials import next_serial
 from aisexec.services.base.service import Context
 from aisexec.services.data.ckpt._state import OutboxState
 from aisexec.services.data.ckpt.codec import pack_operation
 from aisexec.services.data.ckpt.messages import NO_CHECKPOINT, CheckpointId, Version
+from aisexec.services.data.ckpt.ops import OPERATIONS
+from aisexec.services.data.ckpt.state import Checkpoint
 from aisexec.services.data.ckpt.user import Pending
 from aisexec_ipc.layouts.ckpt import CkptRequest
 from aisexec_ipc.structure import NamedTuple
@@ -55,6 +58,7 @@ class Outbox(OutboxState):
         self.closed = True
         self.epoch = -1
         self.safe = False
+        self.has_persistence = False
         self.repeated = 0
         self.transitional = False
         self.awaits_quorum = False
@@ -111,10 +115,16 @@ class Outbox(OutboxState):
         checkpoint, request, function = pending.checkpoint, pending.request, pending.function
         ident = NO_CHECKPOINT if checkpoint is None else checkpoint.id
         head = pack_operation(function, ident, self.epoch, serial, wall_time, len(request))
-        if not self._context.multicast((head, request), safe=self.safe or function in SAFE):
+        safe = function in SAFE or (self.safe and not self.relies_on_receipts(function, checkpoint))
+        if not self._context.multicast((head, request), safe=safe):
             return False
         self.sent[serial] = pending
         return True
+
+    def relies_on_receipts(self, function: int, checkpoint: Checkpoint | None) -> bool:
+        """Return True if an operation needs no safe delivery, because every member applies receipts.py."""
+        is_durable = checkpoint is not None and checkpoint.durable and self.has_persistence
+        return is_durable and function in OPERATIONS and self._context.protocol_level >= LEVEL_2_1_0
 
     def flush(self) -> None:
         """Multicast queued operations while the send queue has room."""

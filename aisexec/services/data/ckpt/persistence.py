@@ -12,6 +12,7 @@ from aisexec.services.base.service import Context
 from aisexec.services.base.slices import Work
 from aisexec.services.data.ckpt.messages import CheckpointId
 from aisexec.services.data.ckpt.outbox import Outbox, Undecided
+from aisexec.services.data.ckpt.receipts import Receipts
 from aisexec.services.data.ckpt.records import (
     PREFIX,
     head_key,
@@ -91,6 +92,10 @@ class Persistence(BasePersistence):
         self._outbox = outbox
         self._answer = answer
         self._resume = resume
+        self.receipts = Receipts(context, outbox, service)
+        self.wants_token = False
+        """True if clients wait for a committed change, until the token shows that all nodes have it."""
+        outbox.has_persistence = True
         self._written: dict[CheckpointId, dict[bytes, tuple[int, int]]] = {}
         """The revision and expiration of each section as the journal has it."""
         self._heads: dict[CheckpointId, bytes] = {}
@@ -153,7 +158,8 @@ class Persistence(BasePersistence):
         While durable state is unavailable, all reads are deferred, because any local data may be uncommitted.
         """
         changed_at = checkpoint.changed_at if self._service.is_writable else UNDECIDED
-        if changed_at <= self._service.stored or (changed_at != UNDECIDED and not self._outbox.transitional):
+        is_decided = changed_at != UNDECIDED and not self._outbox.transitional
+        if is_decided or changed_at <= self.receipts.released():
             return False
         self._readers.append((changed_at, client))
         return True
@@ -163,9 +169,10 @@ class Persistence(BasePersistence):
 
         The answer is made at once and sent later, because overlapping writes may never all be committed.
         """
-        if checkpoint.changed_at <= self._service.stored:
+        if checkpoint.changed_at <= self.receipts.released():
             return False
         self._readers.append((checkpoint.changed_at, client))
+        self._await_token(checkpoint.changed_at)
         return True
 
     # Changes, in total order.
@@ -187,14 +194,14 @@ class Persistence(BasePersistence):
             for key, parts in ranges.items():
                 self._write_parts(checkpoint, key, parts)
             self._changed[checkpoint.id] = checkpoint
-        checkpoint.changed_at = self._service.changed()
+        checkpoint.changed_at = self.receipts.count_change()
 
     def overwritten(self, checkpoint: Checkpoint, key: bytes) -> None:
         """Write a section overwrite to the journal. Only the fast path calls this, never in a ring change."""
         if self._service.journal is not None:
             self._write_section(checkpoint, key)
             self._changed[checkpoint.id] = checkpoint
-        checkpoint.changed_at = self._service.changed()
+        checkpoint.changed_at = self.receipts.count_change()
 
     def changed(self, checkpoint: Checkpoint) -> None:
         """Record a change to a checkpoint's metadata, or to a checkpoint that is still being fetched."""
@@ -203,7 +210,7 @@ class Persistence(BasePersistence):
             return
         if self._service.journal is not None:
             self._changed[checkpoint.id] = checkpoint
-        checkpoint.changed_at = self._service.changed()
+        checkpoint.changed_at = self.receipts.count_change()
 
     def add(self, checkpoint: Checkpoint) -> None:
         """Make a checkpoint durable."""
@@ -247,21 +254,29 @@ class Persistence(BasePersistence):
         if self._service.journal is not None and self._service.is_writable:
             self._forget(checkpoint.id)
         if not self._outbox.transitional and self._service.is_writable:
-            checkpoint.changed_at = self._service.changed()
+            checkpoint.changed_at = self.receipts.count_change()
 
     # Answers.
 
     def wait(self, request: Undecided, error: CsError = CsError.OK) -> None:
         """Answer the client once all changes made so far are committed."""
         position = self._service.position if self._service.is_writable else UNDECIDED
-        if position <= self._service.stored:
+        if position <= self.receipts.released():
             self._answer(request, error)
         else:
             self._waiting.append(Waiting(position, request, error))
+            self._await_token(position)
+
+    def _await_token(self, position: int) -> None:
+        """Ask for the token if a client waits for a committed change, because no further commit may come."""
+        if position <= self._service.stored and not self._outbox.transitional:
+            self.wants_token = True
+            self._context.want_token()
 
     def on_committed(self) -> None:
-        """Release the answers and reads whose changes are now committed."""
-        stored, waiting = self._service.stored, self._waiting
+        """Release the answers and reads whose changes are now committed, and on all nodes."""
+        self.wants_token = False
+        stored, waiting = self.receipts.released(), self._waiting
         while waiting and waiting[0].position <= stored:
             _, request, error = waiting.popleft()
             self._answer(request, error)
@@ -270,6 +285,10 @@ class Persistence(BasePersistence):
             readers.append(self._readers.popleft()[1])
         if readers:
             self._resume(readers, stored)
+        if waiting:
+            self._await_token(waiting[0].position)
+        if self._readers:
+            self._await_token(self._readers[0][0])
 
     def on_commit_overdue(self) -> None:
         """Implements `Owner.on_commit_overdue`. An open waits on, since it already counts as open."""
@@ -283,6 +302,7 @@ class Persistence(BasePersistence):
     def stop(self) -> None:
         """Move the uncommitted operations to the outbox at a ring change. The merge decides which survive."""
         waiting, self._waiting = self._waiting, deque()
+        self.wants_token = False
         self._readers.clear()  # all deferred requests are retried after the sync
         for _, request, error in waiting:
             if error is CsError.OK:

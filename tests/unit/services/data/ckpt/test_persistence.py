@@ -29,7 +29,7 @@ def test_overdue_compaction_keeps_the_sections_until_the_head_is_deleted(monkeyp
     context, disk = StageContext(), Disk()
     journal = Journal(lambda key: persistence.value_of(key) if key.startswith(PREFIX) else OTHER)
     service = SimpleNamespace(journal=journal, is_writable=True, join=lambda owner: None, changed=lambda: 0)
-    registry, outbox = Registry(context.slices.free), SimpleNamespace(transitional=False)
+    registry, outbox = Registry(context.slices.free), SimpleNamespace(transitional=False, safe=False)
     persistence = Persistence(context, registry, outbox, service, None, None)
     checkpoint = Checkpoint(CheckpointId(1, 1), b"c", ATTRIBUTES._replace(retention_duration=TIME_END))
     checkpoint.sections = {key: Section(data, len(data), TIME_END) for key, data in SECTIONS.items()}

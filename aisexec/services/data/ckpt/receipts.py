@@ -1,0 +1,49 @@
+"""Keeps a durable change from clients until all nodes have received it (ckpt.guarantee: safe).
+
+A change of a durable checkpoint's sections is sent without safe delivery, so that the disks write it during
+the token's first rotation. Its commit needs only a quorum of disks. Another node may still lack the change,
+and a program there would read older data than its peer has written or read.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+
+from aisexec.services.base.service import Context
+from aisexec.services.data.ckpt.outbox import Outbox
+from aisexec.services.durable.engine import Durable
+
+
+class Receipts:
+    """The changes of durable checkpoints that another node of this ring may lack."""
+
+    def __init__(self, context: Context, outbox: Outbox, service: Durable) -> None:
+        self._context = context
+        self._outbox = outbox
+        self._service = service
+        self._open: deque[tuple[int, int]] = deque()
+        """The position of each such change, and the `Context.delivery_mark` at which it was applied."""
+
+    def count_change(self) -> int:
+        """Count a change that has just been applied, and return its position."""
+        position = self._service.changed()
+        if self._outbox.safe:
+            self._open.append((position, self._context.delivery_mark))
+        return position
+
+    def released(self) -> int:
+        """Return the position up to which changes are committed, and may be shown to clients."""
+        stored, changes = self._service.stored, self._open
+        while changes and changes[0][0] <= stored:
+            position, mark = changes[0]
+            if self._outbox.transitional:  # marks count only in their own ring
+                return position - 1
+            # The reports of the disks often arrive before the token does.
+            if not (self._context.have_all_received(mark) or self._service.have_others_saved(position)):
+                return position - 1
+            changes.popleft()
+        return stored
+
+    def on_merged(self) -> None:
+        """Forget the old ring. A member that lacks a change now serves no read until it has fetched it."""
+        self._open.clear()
