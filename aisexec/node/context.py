@@ -28,7 +28,7 @@ from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.base.service import Service, SyncWait
 from aisexec.services.base.slices import Slices
 from aisexec.services.base.timers import Alarm
-from aisexec.totem.sequence import distance
+from aisexec.totem.sequence import HALF, MASK
 from aisexec.totem.stack import Totem
 from aisexec.totem.types import Log, Stall
 from aisexec_ipc._event_batch import Batches
@@ -243,7 +243,7 @@ class ServiceContext:
     def have_all_received(self, mark: int) -> bool:
         core = self._executive.totem.core
         # The upper bound keeps an old mark from looking new when the sequence numbers wrap around.
-        return not 0 < distance(core.safe_aru, mark) <= distance(core.safe_aru, core.my_high_delivered)
+        return not 0 < (mark - core.safe_aru) & MASK <= (core.my_high_delivered - core.safe_aru) & MASK < HALF
 
     def respond(self, client: int, message: bytes) -> None:
         if message[_ERROR_AT] == _NO_RESOURCES:
