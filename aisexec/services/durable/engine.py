@@ -239,14 +239,16 @@ class Durable(Service):
         """Position of the last committed change."""
         return self._agreement.stored
 
-    def have_others_saved(self, position: int) -> bool:
-        """Return True if each of the other `nodes` has reported in this ring that it has written a change."""
+    @property
+    def saved_by_others(self) -> int:
+        """The highest position that all other `nodes` have reported in this ring as written."""
         agreement, here = self._agreement, self.context.nodeid
+        position = agreement.position
         for nodeid in agreement.statuses:
-            saved = agreement.saved.get(nodeid)
-            if nodeid != here and (saved is None or not saved.complete or saved.position < position):
-                return False
-        return True
+            if nodeid != here:
+                saved = agreement.saved.get(nodeid)
+                position = min(position, saved.position) if saved is not None and saved.complete else 0
+        return position
 
     @property
     def awaits_own_disk(self) -> bool:

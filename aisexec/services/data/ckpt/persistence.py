@@ -261,7 +261,9 @@ class Persistence(BasePersistence):
     def wait(self, request: Undecided, error: CsError = CsError.OK) -> None:
         """Answer the client once all changes made so far are committed."""
         position = self._service.position if self._service.is_writable else UNDECIDED
-        if position <= self.receipts.released():
+        if position > self._service.stored:
+            self._waiting.append(Waiting(position, request, error))
+        elif position <= self.receipts.released():
             self._answer(request, error)
         else:
             self._waiting.append(Waiting(position, request, error))
@@ -276,6 +278,8 @@ class Persistence(BasePersistence):
     def on_committed(self) -> None:
         """Release the answers and reads whose changes are now committed, and on all nodes."""
         self.wants_token = False
+        if not (self._waiting or self._readers or self.receipts.changes):
+            return
         stored, waiting = self.receipts.released(), self._waiting
         while waiting and waiting[0].position <= stored:
             _, request, error = waiting.popleft()

@@ -21,29 +21,25 @@ class Receipts:
         self._context = context
         self._outbox = outbox
         self._service = service
-        self._open: deque[tuple[int, int]] = deque()
+        self.changes: deque[tuple[int, int]] = deque()
         """The position of each such change, and the `Context.delivery_mark` at which it was applied."""
 
     def count_change(self) -> int:
         """Count a change that has just been applied, and return its position."""
         position = self._service.changed()
         if self._outbox.safe:
-            self._open.append((position, self._context.delivery_mark))
+            self.changes.append((position, self._context.delivery_mark))
         return position
 
     def released(self) -> int:
         """Return the position up to which changes are committed, and may be shown to clients."""
-        stored, changes = self._service.stored, self._open
-        while changes and changes[0][0] <= stored:
-            position, mark = changes[0]
-            if self._outbox.transitional:  # marks count only in their own ring
-                return position - 1
-            # The reports of the disks often arrive before the token does.
-            if not (self._context.have_all_received(mark) or self._service.have_others_saved(position)):
-                return position - 1
-            changes.popleft()
-        return stored
+        stored, changes = self._service.stored, self.changes
+        if changes and not self._outbox.transitional:  # marks count only in their own ring
+            saved = self._service.saved_by_others  # these reports often arrive before the token does
+            while changes and (changes[0][0] <= saved or self._context.have_all_received(changes[0][1])):
+                changes.popleft()
+        return min(stored, changes[0][0] - 1) if changes else stored
 
     def on_merged(self) -> None:
         """Forget the old ring. A member that lacks a change now serves no read until it has fetched it."""
-        self._open.clear()
+        self.changes.clear()
