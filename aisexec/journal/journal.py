@@ -306,6 +306,16 @@ class Journal:
         """Size of the changes that have not been handed to the disk yet."""
         return self._backlog.bytes
 
+    @property
+    def is_idle(self) -> bool:
+        """True if `take` has certainly no step. After most commits, this is a quicker way to learn that."""
+        segments, (first, last) = self._segments, self._valid_chain
+        if self.lsn != self.synced or self._to_keep or not NO_SEGMENT < first <= last == self._current:
+            return False
+        # No live value is older than the chain, so compaction has nothing to do in a short one.
+        is_short = first == last or last - first <= self._kept_segments
+        return is_short and first <= segments[0] and segments[-1] <= last
+
     def take(self, *, may_copy: bool = True) -> Write | None:
         """Return the next disk step, or None if there is none now. Call done() when it has completed.
 

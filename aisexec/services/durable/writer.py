@@ -520,7 +520,7 @@ class Writer:
         saved = self._take_progress(journal)
         if self._comparing is not None:
             self.advance()
-        if self._deferral is None or self._is_step_due or self._progress_queue:
+        if self._is_step_due or self._progress_queue or (self._deferral is None and not journal.is_idle):
             self._pump()
         if saved is not None and self._target is not None and saved.number == self._target.number:
             self._on_progress(saved)

@@ -64,9 +64,16 @@ class Owner:
         self.journal.delete(key)
 
     def sync(self):
-        while (step := self.journal.take()) is not None:
+        while (step := take(self.journal)) is not None:
             self.disk.carry_out(step)
             self.journal.done()
+
+
+def take(journal, **options):
+    """Return the next step, and check that the journal has not called itself idle."""
+    is_idle, step = journal.is_idle, journal.take(**options)
+    assert not (is_idle and step)
+    return step
 
 
 @pytest.fixture(autouse=True)

@@ -90,3 +90,11 @@ def test_a_running_journal_neither_changes_nor_needs_its_damaged_files():
     owner.put(b"b", b"two")
     owner.sync()
     assert (link == content, Owner(owner.disk).values) == (True, owner.values)
+
+
+def test_journal_is_idle_after_an_ordinary_commit():
+    owner = Owner()
+    owner.put(b"key", b"value")
+    assert not owner.journal.is_idle
+    owner.sync()
+    assert owner.journal.is_idle

@@ -8,7 +8,7 @@ from aisexec.journal import journal as module
 from aisexec.journal.joined import Joined
 from aisexec.journal.records import NUMBER, SECTOR
 from aisexec.journal.steps import Commit, NewSegment
-from tests.unit.journal.disk import Owner, small, state  # noqa: F401
+from tests.unit.journal.disk import Owner, small, state, take  # noqa: F401
 
 PIECE = 1000
 CHANGE_MAX = 3000
@@ -175,7 +175,7 @@ class Trial:
     def advance(self):
         disk, journal, step = self.owner.disk, self.owner.journal, self.step
         if step is None:
-            self.step = journal.take()
+            self.step = take(journal)
             return
         if isinstance(step, Commit):
             torn = disk.copy()

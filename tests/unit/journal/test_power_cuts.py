@@ -8,7 +8,7 @@ from aisexec.journal import journal as module
 from aisexec.journal import limits
 from aisexec.journal.records import SECTOR
 from aisexec.journal.steps import Commit, DropSegments, NewSegment
-from tests.unit.journal.disk import Disk, Owner, state
+from tests.unit.journal.disk import Disk, Owner, state, take
 from tests.unit.journal.disk import small as small
 
 
@@ -134,7 +134,7 @@ class Trial:
     def advance(self):
         """Take the next step, or complete the one in flight."""
         if self.step is None:
-            self.step = self.owner.journal.take()
+            self.step = take(self.owner.journal)
             self.ends.add(self.owner.journal.lsn)
         else:
             self.owner.disk.carry_out(self.step)

@@ -6,7 +6,7 @@ import pytest
 
 from aisexec.journal.records import SECTOR
 from aisexec.journal.steps import Commit, DropSegments
-from tests.unit.journal.disk import Owner, small, state  # noqa: F401
+from tests.unit.journal.disk import Owner, small, state, take  # noqa: F401
 
 VIEW = b"view"
 
@@ -115,7 +115,7 @@ class Trial:
     def advance(self):
         disk, journal, step = self.owner.disk, self.owner.journal, self.step
         if step is None:
-            self.step = journal.take(may_copy=self.draw.random() < 0.7)
+            self.step = take(journal, may_copy=self.draw.random() < 0.7)
             return
         if isinstance(step, Commit):
             torn = disk.copy()
