@@ -590,7 +590,7 @@ class Durable(Service):
             self._check_members_recorded()
         # Calls that have waited for working disks are sent now, even if no change was outstanding.
         if agreement.stored > stored_before or (agreement.has_disk_quorum and not had_disk_quorum):
-            self._progress.cancel_if_committed(agreement.stored)
+            self._progress.cancel_if_committed(agreement)
             for owner in self._owners:
                 owner.on_committed()
 

@@ -36,11 +36,12 @@ class ProgressSender:
         else:
             self._context.want_token()
 
-    def cancel_if_committed(self, stored: int) -> None:
+    def cancel_if_committed(self, agreement: Agreement) -> None:
         """Take back a message that still waits for the token, if the commit position has reached it."""
         if self._redundant_at is None:
             return
         position, message = self._redundant_at
-        if position <= stored:
-            self._context.cancel_multicast([message])
+        if position <= agreement.stored:
+            if agreement.saved[self._context.nodeid].position < position:  # otherwise it has been delivered
+                self._context.cancel_multicast([message])
             self._redundant_at = None
