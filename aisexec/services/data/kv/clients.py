@@ -165,7 +165,8 @@ class Clients:
                 self._answer_behind_events(call.caller, result)
             else:
                 self._answer(call.caller, result)
-        self._publish()
+        if self._unpublished:
+            self._publish()
 
     def _answer_joined(self, call: Call, results: Results) -> None:
         """Send the answers that the requests would have had singly."""

@@ -529,8 +529,10 @@ class KeyValue(KeyValueSocket):
         store, durable = self.replica.persistence.store, self._durable
         term = durable.view_number.ring_seq
         header = tuple.__new__(Header, (store.cluster, self.context.nodeid, store.revision, term))
-        self._clients.hold(durable.position, header, outcome, call, size)
-        self._clients.release(durable.stored)
+        position, stored = durable.position, durable.stored
+        self._clients.hold(position, header, outcome, call, size)
+        if position <= stored:  # otherwise `on_committed` follows
+            self._clients.release(stored)
 
     # ------------------------------------------------------------- ring changes
 
@@ -697,7 +699,8 @@ class KeyValue(KeyValueSocket):
         return self.replica.persistence.compare()
 
     def finish_batch(self) -> None:
-        self.replica.persistence.write_head()
+        if self.replica.persistence.has_new_head:
+            self.replica.persistence.write_head()
 
     def pause_retention(self, since: float) -> None:
         """Do nothing, because no lease loses time while the store is paused."""

@@ -50,6 +50,8 @@ class Persistence:
         self._tombstones: deque[tuple[bytes, Iterator[Event]]] = deque()
         """The journal key of each, and the events whose keys the journal may still have."""
         self._is_sweeping = False
+        self.has_new_head = False
+        """True if a call has changed the store since `write_head`. `compare` covers all other changes."""
 
     def load(self, entries: dict[bytes, Value]) -> Loading:
         """Implements `Owner.load`."""
@@ -89,6 +91,7 @@ class Persistence:
         if journal is None:
             self._may_differ = True
             return
+        self.has_new_head = True
         for lease in leases:
             self._write_lease(lease)
         if not selections:  # all events are puts, so nothing has to be looked up
@@ -126,6 +129,7 @@ class Persistence:
 
     def write_head(self) -> None:
         """Write the head. A store that has never been used has none."""
+        self.has_new_head = False
         version = records.FORMAT_WITH_TOMBSTONES if self._tombstones else records.FORMAT
         head = records.pack_head(self.store, version) if self.store.stamp.calls else None
         self._write_other(HEAD_KEY, head)
