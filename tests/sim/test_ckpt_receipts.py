@@ -71,7 +71,7 @@ def start(monkeypatch):
     def start(count, guarantee="safe"):
         cluster = Servers(count, "", section("ckpt", {"durable": "*", "guarantee": guarantee}))
         users = {nodeid: admit(cluster, nodeid) for nodeid in cluster.nodes}
-        users[1].run(lambda user: user.want_create("a", 20, "end"))
+        users[1].run(lambda user: user.want_create("a", 20, "end"))  # a change at once makes a series
         return cluster, users
 
     return start
@@ -96,6 +96,7 @@ def size_on(cluster, nodeid):
 @pytest.mark.parametrize(("count", "rotations", "messages"), [(2, 2.2, 3.1), (3, 1.2, 3.1), (5, 2.2, 4.5)])
 def test_write_takes_few_rotations_and_messages(start, count, rotations, messages):
     cluster, users = start(count)
+    users[2].run(CHANGES["store"])
     stats = [node.executive.totem.stats for node in cluster.nodes.values()]
     tokens, frames = stats[0].orf_token_rx, sum(one.mcast_tx for one in stats)
     for _ in range(CALLS):
@@ -132,6 +133,20 @@ def test_waiting_calls_finish_when_that_node_has_left_the_ring(start):
     assert 3 not in cluster.nodes[1].executive.services[Ckpt.id].context.members
     users[1].finish_call()
     assert len(users[2].finish_call()) > LONG
+
+
+@pytest.mark.parametrize("change", ["overwrite", "write"])
+@pytest.mark.parametrize("fault", [lose_long_frames, lambda cluster: cluster.nodes[3].end("crash")])
+def test_occasional_change_does_not_hold_up_reads_during_a_fault(start, fault, change):
+    cluster, users = start(3)
+    cluster.pass_time(0.005)
+    fault(cluster)
+    users[1].begin_call(CHANGES[change])
+    cluster.pass_time(0.01)
+    began = cluster.now
+    assert users[1].result is None
+    assert len(users[2].run(read)) < LONG
+    assert cluster.now - began < 0.05
 
 
 def test_answer_does_not_wait_for_the_last_disk(start):

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Container, Iterator, Mapping
+from typing import Final
 
 from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.base.serials import next_serial
@@ -46,6 +47,9 @@ class Undecided(NamedTuple):
 SAFE = frozenset({CkptRequest.SYNCHRONIZE, CkptRequest.SYNCHRONIZE_ASYNC})
 """Operations that always use safe delivery, so that they apply only once all nodes have received them."""
 
+SERIES_PAUSE_MAX: Final = 0.002
+"""A durable change is part of a series if it follows the answer to another within this many seconds."""
+
 
 class Outbox(OutboxState):
     """The operations that this node has submitted and not yet answered."""
@@ -58,7 +62,6 @@ class Outbox(OutboxState):
         self.closed = True
         self.epoch = -1
         self.safe = False
-        self.has_persistence = False
         self.repeated = 0
         self.transitional = False
         self.awaits_quorum = False
@@ -122,9 +125,10 @@ class Outbox(OutboxState):
         return True
 
     def relies_on_receipts(self, function: int, checkpoint: Checkpoint | None) -> bool:
-        """Return True if an operation needs no safe delivery, because every member applies receipts.py."""
-        is_durable = checkpoint is not None and checkpoint.durable and self.has_persistence
-        return is_durable and function in OPERATIONS and self._context.protocol_level >= LEVEL_2_1_0
+        """Return True if an operation is sent without safe delivery: see receipts.py."""
+        if checkpoint is None or self._context.now - checkpoint.answered_at > SERIES_PAUSE_MAX:
+            return False
+        return checkpoint.durable and function in OPERATIONS and self._context.protocol_level >= LEVEL_2_1_0
 
     def flush(self) -> None:
         """Multicast queued operations while the send queue has room."""
