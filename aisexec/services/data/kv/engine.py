@@ -529,10 +529,8 @@ class KeyValue(KeyValueSocket):
         store, durable = self.replica.persistence.store, self._durable
         term = durable.view_number.ring_seq
         header = tuple.__new__(Header, (store.cluster, self.context.nodeid, store.revision, term))
-        position, stored = durable.position, durable.stored
-        self._clients.hold(position, header, outcome, call, size)
-        if position <= stored:  # otherwise `on_committed` follows
-            self._clients.release(stored)
+        self._clients.hold(durable.position, header, outcome, call, size)
+        self._clients.release(durable.stored)
 
     # ------------------------------------------------------------- ring changes
 
