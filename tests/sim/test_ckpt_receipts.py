@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from aisexec.services.data.ckpt import outbox
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.durable.engine import Durable
 from aisexec_ipc import kv
@@ -68,13 +69,19 @@ def start(monkeypatch):
     monkeypatch.setattr(disk, "SYNC_TIME", 0.0005)
     monkeypatch.setattr(kv_servers, "NAMES", tuple("abcde"))
 
-    def start(count, guarantee="safe"):
+    def start(count, guarantee="safe", openers=None):
         cluster = Servers(count, "", section("ckpt", {"durable": "*", "guarantee": guarantee}))
-        users = {nodeid: admit(cluster, nodeid) for nodeid in cluster.nodes}
-        users[1].run(lambda user: user.want_create("a", 20, "end"))  # a change at once makes a series
+        users = {nodeid: admit(cluster, nodeid) for nodeid in openers or cluster.nodes}
+        users[min(users)].run(lambda user: user.want_create("a", 20, "end"))
         return cluster, users
 
     return start
+
+
+@pytest.fixture
+def late_opens(monkeypatch):
+    """Send each change as if the opens of the other programs had not been delivered to the writer yet."""
+    monkeypatch.setattr(outbox, "is_shared", lambda checkpoint: False)
 
 
 def lose_long_frames(cluster):
@@ -95,7 +102,7 @@ def size_on(cluster, nodeid):
 
 @pytest.mark.parametrize(("count", "rotations", "messages"), [(2, 2.2, 3.1), (3, 1.2, 3.1), (5, 2.2, 4.5)])
 def test_write_takes_few_rotations_and_messages(start, count, rotations, messages):
-    cluster, users = start(count)
+    cluster, users = start(count, openers=[2])
     users[2].run(CHANGES["store"])
     stats = [node.executive.totem.stats for node in cluster.nodes.values()]
     tokens, frames = stats[0].orf_token_rx, sum(one.mcast_tx for one in stats)
@@ -107,7 +114,7 @@ def test_write_takes_few_rotations_and_messages(start, count, rotations, message
 
 
 @pytest.mark.parametrize(("count", "change"), [(3, "overwrite"), (3, "write"), (3, "store"), (5, "store")])
-def test_committed_change_is_hidden_while_a_node_lacks_it(start, count, change):
+def test_committed_change_is_hidden_while_a_node_lacks_it(start, late_opens, count, change):
     cluster, users = start(count)
     lose_long_frames(cluster)
     users[1].begin_call(CHANGES[change])
@@ -122,7 +129,7 @@ def test_committed_change_is_hidden_while_a_node_lacks_it(start, count, change):
     assert users[count].run(read) == users[2].finish_call()
 
 
-def test_waiting_calls_finish_when_that_node_has_left_the_ring(start):
+def test_waiting_calls_finish_when_that_node_has_left_the_ring(start, late_opens):
     cluster, users = start(3)
     lose_long_frames(cluster)
     users[1].begin_call(CHANGES["store"])
@@ -137,9 +144,8 @@ def test_waiting_calls_finish_when_that_node_has_left_the_ring(start):
 
 @pytest.mark.parametrize("change", ["overwrite", "write"])
 @pytest.mark.parametrize("fault", [lose_long_frames, lambda cluster: cluster.nodes[3].end("crash")])
-def test_occasional_change_does_not_hold_up_reads_during_a_fault(start, fault, change):
+def test_change_of_a_shared_checkpoint_does_not_hold_up_reads_during_a_fault(start, fault, change):
     cluster, users = start(3)
-    cluster.pass_time(0.005)
     fault(cluster)
     users[1].begin_call(CHANGES[change])
     cluster.pass_time(0.01)
@@ -149,7 +155,7 @@ def test_occasional_change_does_not_hold_up_reads_during_a_fault(start, fault, c
     assert cluster.now - began < 0.05
 
 
-def test_answer_does_not_wait_for_the_last_disk(start):
+def test_answer_does_not_wait_for_the_last_disk(start, late_opens):
     cluster, users = start(3)
     cluster.nodes[3].disk.stall(5.0)
     for _ in range(3):
@@ -167,7 +173,7 @@ def test_guarantee_agreed_waits_only_for_the_commit(start):
 
 
 @pytest.mark.parametrize("change", ["overwrite", "write"])
-def test_delivery_is_safe_beside_the_previous_release(start, change):
+def test_delivery_is_safe_beside_the_previous_release(start, late_opens, change):
     """That release would show the change to its readers as soon as it is committed."""
     cluster, users = start(3)
     node = cluster.nodes[2]

@@ -433,8 +433,6 @@ class Ckpt(Service):
 
     def _answer_deferred(self, undecided: Undecided, error: CsError) -> None:
         """Answer the client of a durable operation, once the operation has been committed or refused."""
-        if (checkpoint := undecided.pending.checkpoint) is not None:
-            checkpoint.answered_at = self.context.now
         opened = self.registry.table.get(undecided.changed) if undecided.creates else None
         self._requests.on_applied(undecided.pending, error, undecided.detail, opened=opened)
 

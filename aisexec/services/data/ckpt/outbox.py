@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Container, Iterator, Mapping
-from typing import Final
 
 from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.base.serials import next_serial
@@ -47,8 +46,10 @@ class Undecided(NamedTuple):
 SAFE = frozenset({CkptRequest.SYNCHRONIZE, CkptRequest.SYNCHRONIZE_ASYNC})
 """Operations that always use safe delivery, so that they apply only once all nodes have received them."""
 
-SERIES_PAUSE_MAX: Final = 0.002
-"""A durable change is part of a series if it follows the answer to another within this many seconds."""
+
+def is_shared(checkpoint: Checkpoint) -> bool:
+    """Return True if another connection than that of a writer on this node could read the checkpoint."""
+    return sum(checkpoint.opens.values()) > 1 or bool(checkpoint.followers)
 
 
 class Outbox(OutboxState):
@@ -62,6 +63,7 @@ class Outbox(OutboxState):
         self.closed = True
         self.epoch = -1
         self.safe = False
+        self.has_persistence = False
         self.repeated = 0
         self.transitional = False
         self.awaits_quorum = False
@@ -126,9 +128,9 @@ class Outbox(OutboxState):
 
     def relies_on_receipts(self, function: int, checkpoint: Checkpoint | None) -> bool:
         """Return True if an operation is sent without safe delivery: see receipts.py."""
-        if checkpoint is None or self._context.now - checkpoint.answered_at > SERIES_PAUSE_MAX:
+        if checkpoint is None or not (checkpoint.durable and self.has_persistence) or is_shared(checkpoint):
             return False
-        return checkpoint.durable and function in OPERATIONS and self._context.protocol_level >= LEVEL_2_1_0
+        return function in OPERATIONS and self._context.protocol_level >= LEVEL_2_1_0
 
     def flush(self) -> None:
         """Multicast queued operations while the send queue has room."""

@@ -95,6 +95,7 @@ class Persistence(BasePersistence):
         self.receipts = Receipts(context, outbox, service)
         self.wants_token = False
         """True if clients wait for a committed change, until the token shows that all nodes have it."""
+        outbox.has_persistence = True
         self._written: dict[CheckpointId, dict[bytes, tuple[int, int]]] = {}
         """The revision and expiration of each section as the journal has it."""
         self._heads: dict[CheckpointId, bytes] = {}

@@ -1,12 +1,11 @@
 """Keeps a durable change from clients until all nodes have received it (ckpt.guarantee: safe).
 
-A series of changes to a durable checkpoint's sections is sent without safe delivery, so that the disks write
-each during the token's first rotation. Its commit needs only a quorum of disks. Another node may still lack
-the change, and a program there would read older data than its peer has written or read.
+If only its writer has a durable checkpoint open, a change of its sections is sent without safe delivery, so
+that the disks write it during the token's first rotation. Its commit needs only a quorum of disks. Another
+node may still lack the change, and a program whose open was already under way would read older data there.
 
-An occasional change keeps safe delivery. Reads wait from the delivery of a change until its commit, and a
-node may have failed unnoticed while the token rested. Without safe delivery, they would then wait for the new
-ring. During a series, a failure usually meets an uncommitted change in either case.
+A shared checkpoint keeps safe delivery. Reads wait from the delivery of a change until its commit. If a node
+has just failed, an earlier delivery would make them wait for the new ring.
 """
 
 from __future__ import annotations

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import weakref
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
@@ -100,7 +99,6 @@ class Checkpoint(CheckpointState):
     __slots__ = (
         "_front",
         "active",
-        "answered_at",
         "changed_at",
         "expirations",
         "has_warned",
@@ -149,8 +147,6 @@ class Checkpoint(CheckpointState):
         self.durable = False
         self.changed_at = 0
         """Position of the checkpoint's last durable change: see aisexec.services.durable.engine."""
-        self.answered_at = -math.inf
-        """The time at which this node last answered a durable change."""
         self.has_warned = False
         """True once this node has warned that the checkpoint is durable but has no retention."""
         self.missing_on = frozenset()
