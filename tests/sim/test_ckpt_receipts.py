@@ -155,6 +155,18 @@ def test_change_of_a_shared_checkpoint_does_not_hold_up_reads_during_a_fault(sta
     assert cluster.now - began < 0.05
 
 
+@pytest.mark.parametrize("victim", [1, 3])
+def test_old_change_can_be_read_during_a_ring_change(start, victim):
+    cluster, users = start(3)
+    users[1].run(CHANGES["store"])
+    cluster.pass_time(0.1)
+    cluster.nodes[victim].end("crash")
+    service = cluster.nodes[2].executive.services[Ckpt.id]
+    assert cluster.wait(lambda: service._outbox.transitional, 30.0)
+    (checkpoint,) = service.registry.table
+    assert not service._persistence.waits(checkpoint, users[2].client)
+
+
 def test_answer_does_not_wait_for_the_last_disk(start, late_opens):
     cluster, users = start(3)
     cluster.nodes[3].disk.stall(5.0)

@@ -565,6 +565,11 @@ class Ckpt(Service):
 
     # ------------------------------------------------------------- synchronisation
 
+    def on_ring_lost(self) -> None:
+        """Note what the token has shown. Otherwise reads of old changes would wait for the sync."""
+        if self._persistence is not None:
+            self._persistence.receipts.released()
+
     def on_configuration(self, change: Configuration) -> None:
         """Handle a ring change. Until the next sync ends, members may deliver different operations."""
         if not self._outbox.delays_answers:
