@@ -261,7 +261,7 @@ def _take(line: Line, area: Area, worker: Worker, most: int, now: float) -> list
     """Let a worker hold up to `most` of the first free jobs, and return them."""
     held, size = line.held, 0
     jobs: list[bytes] = []
-    for position in range(max(line.cursor, area.first), area.end):
+    for position in range(max(line.cursor, area.first), area.first + len(area.messages)):
         if len(jobs) >= most:
             break
         job = area.messages[position - area.first]

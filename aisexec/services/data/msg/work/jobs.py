@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from aisexec.services.base.serials import Key
@@ -42,12 +42,13 @@ def work_queue(table: Table, name: bytes) -> Queue | None:
     return queue if queue is not None and queue.flags & WORK_QUEUE and queue.opener is None else None
 
 
-def stored_jobs(first: Key, time: int, sizes: Sequence[int], batch: bytes) -> Iterator[bytes]:
-    """Yield the stored form of each job in a batch. Their serial numbers count up from that of `first`."""
-    at, nodeid = 4 * len(sizes), first.nodeid
+def stored_jobs(first: Key, time: int, sizes: Sequence[int], batch: bytes) -> list[bytes]:
+    """Return the stored form of each job in a batch. Their serial numbers count up from that of `first`."""
+    at, nodeid, jobs = 4 * len(sizes), first.nodeid, []
     for serial, size in enumerate(sizes, first.serial):
-        yield _pack_head(0, time, serial, nodeid, 0, 0, size, 0, PRIORITY, 0) + batch[at : at + size]
+        jobs.append(_pack_head(0, time, serial, nodeid, 0, 0, size, 0, PRIORITY, 0) + batch[at : at + size])
         at += size
+    return jobs
 
 
 def data_of(job: bytes) -> bytes:

@@ -119,7 +119,8 @@ class Replica:
         """Return whether the jobs of a queue may be neither granted nor moved now."""
         if name in self._transfer.donors:
             return True
-        return self._persistence is not None and self._persistence.blocks(self._table.names.get(name))
+        queue, persistence = self._table.names.get(name), self._persistence
+        return queue is not None and queue.durable and persistence is not None and persistence.blocks(queue)
 
     def on_supplied(self, name: bytes) -> None:
         """Resume a queue whose contents all members now have."""
@@ -324,8 +325,11 @@ class Replica:
 
     def dispatch(self, name: bytes) -> None:
         """Grant the free jobs of a queue to its waiting workers."""
-        queue = work_queue(self._table, name) if name in self.holds.lines else None
-        if queue is not None and self.is_agreed and not self.is_paused(name):
+        line = self.holds.lines.get(name)
+        queue = work_queue(self._table, name) if line is not None and line.wants else None
+        if queue is None or not queue.areas[PRIORITY].messages:
+            return
+        if self.is_agreed and not self.is_paused(name):
             for worker, jobs in self.holds.grant(queue, self._context.now):
                 self._changes += 1
                 if worker.key.nodeid == self._context.nodeid:
@@ -336,7 +340,7 @@ class Replica:
             self.dispatch(name)
 
     def _add(self, nodeid: int, message: m.Put | m.Declare, *, is_current: bool) -> None:
-        key = Key(nodeid, message.serial)
+        key = tuple.__new__(Key, (nodeid, message.serial))  # the constructor is a Python call
         error = CsError.TRY_AGAIN
         if is_current:
             error = self._put(key, message) if isinstance(message, m.Put) else self._declare(key, message)
@@ -362,7 +366,7 @@ class Replica:
         queue = work_queue(table, put.name)
         if queue is None:
             error = CsError.NOT_EXIST
-        elif self.is_blocked(put.name):
+        elif queue.durable and self.is_blocked(put.name):
             error = CsError.TRY_AGAIN
         elif table.synchronised and not has_room(queue, len(sizes), sum(sizes)):
             error = CsError.QUEUE_FULL
@@ -375,7 +379,8 @@ class Replica:
             else:
                 for job, size in zip(jobs, sizes, strict=True):
                     table.add(queue, last, PRIORITY, job, size)
-                self._jobs_changed(queue, is_awaited=True)
+                if queue.durable:
+                    self._jobs_changed(queue, is_awaited=True)
             return CsError.OK
         for serial in range(first.serial, last.serial + 1):
             table.refuse(Key(first.nodeid, serial))

@@ -291,7 +291,8 @@ class Workers:
         delay: int = 0,
     ) -> None:
         if jobs:
-            settle = Settle(next(self._numbers), worker, outcome, jobs)
+            # `tuple.__new__` saves the constructor's Python call, here and elsewhere on a job's path.
+            settle = tuple.__new__(Settle, (next(self._numbers), worker, outcome, jobs, 0))
             unsettled = self._unsettled[settle.number] = Unsettled(settle, client, call, missed, delay)
             self._send(unsettled, most)
 
@@ -301,7 +302,7 @@ class Workers:
         if replica.is_available and not unsettled.in_flight and not replica.is_paused(settle.worker.name):
             unsettled.in_flight = True
             if most:
-                settle, most = Settle(*settle[:-1], most), 0
+                settle, most = tuple.__new__(Settle, (*settle[:-1], most)), 0
             if unsettled.delay:
                 unsettled.serial = replica.postpone(settle, unsettled.delay)
             elif settle.outcome is WorkOutcome.ABANDONED and self._has_failed_before(settle):
@@ -440,7 +441,7 @@ class Workers:
             tag, ident, deliveries, data = next(self._numbers), job[IDENT], failures_of(job) + 1, data_of(job)
             if has_begun and begun_delivery(job):
                 deliveries += 1
-            session.jobs[tag] = Delivery(ident, deliveries, deadline)
+            session.jobs[tag] = tuple.__new__(Delivery, (ident, deliveries, deadline))
             parts += JOB.pack(tag, ident, deliveries, len(data)), data
         if has_begun or not session.has_had_jobs:
             # A job that takes its node down at once is a worker's first one after the restart.
