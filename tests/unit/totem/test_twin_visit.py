@@ -9,7 +9,7 @@ import pytest
 
 from aisexec.totem import ring, wire
 from aisexec.totem._state import CoreState
-from aisexec.totem._visit import token_arrived
+from aisexec.totem._visit import send_early, token_arrived
 from aisexec.totem.core import Core
 from aisexec.totem.settings import Settings
 from aisexec.totem.stack import Totem
@@ -223,6 +223,17 @@ def test_safe_message_sent_early_is_not_delivered_early() -> None:
         assert member.upper.delivered == []
         member.totem.receive([(member.token(number, seq), "sender")], 1.0)
     assert member.upper.delivered == [bytes(10)]
+
+
+def test_safe_message_after_an_early_one_can_be_left_to_the_visit() -> None:
+    member = Member()
+    member.queue(10)
+    assert member.totem.send_early(member.token(1), 4, 1.0)
+    member.queue(10, safe=True)
+    assert not send_early(member.core, member.token(1), 4, only_agreed=True)
+    assert member.core.stats.mcast_tx == 1
+    member.totem.receive([(member.token(1), "sender")], 1.0)
+    assert (member.core.stats.mcast_tx, member.core.passed_on) == (2, 2)
 
 
 @pytest.mark.parametrize("fields", [{"fcc": 1}, {"backlog": 1}, {"seq": 5}, {"token_seq": 2**32 - 1}])
