@@ -19,12 +19,12 @@ def note_rotation(core: Core, frame: bytes) -> None:
 def note_last_visit(core: Core, frame: bytes) -> None:
     """After `note_rotation`, also count the next member's new messages as safe if all members have them."""
 
-def send_early(core: Core, frame: bytes, reserve: int, only_agreed: bool = False) -> bool:
+def send_early(core: Core, frame: bytes, reserve: int, only_agreed: bool = False, tolerated: int = 0) -> bool:
     """Number and multicast all queued packets while the token in `frame` is delayed for more messages.
 
     The caller must then run the visit with the same frame; the packets sent here count as part of it. Return
     False and send nothing if the queue is empty, the visit would have room for fewer than `reserve` more
-    frames, messages are missing, or other members have something to send.
+    frames, messages are missing, or other members had more than `tolerated` frames in the last rotation.
 
     With `only_agreed`, also send nothing if the first packet is safe.
     """

@@ -21,6 +21,10 @@ next call leaves with the same token. Waits that are in vain back off, so a slow
 nothing (`Turn.linger`). A wait is worth more if the rotation that it saves is long, so the limits of these
 waits grow with the measured rotation.
 
+After a commit, the other members have each sent a report of their write, so the rule for request-reply does
+not apply. The node still sends one message early, such as a job's `ack`, and waits for the client's next one
+within the same limits (`Turn.wait_for_second_call`).
+
 Replies: a node that gives a client a request or a reply of `saMsgMessageSendReceive` waits in the same way
 for the client's next message. For a while afterwards, it delivers what a token makes safe before it passes
 that token on, because only the delivery shows whether the next request or reply has come.
