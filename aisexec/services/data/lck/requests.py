@@ -20,14 +20,16 @@ from aisexec.services.base.service import Client, Context, Request
 from aisexec.services.base.tickets import Tickets
 from aisexec.services.base.timers import Alarm
 from aisexec.services.data.lck.admin import AdminRequests, resource_name
-from aisexec.services.data.lck.batches import Step, serve_batch
+from aisexec.services.data.lck.batches import Step, one_by_one, serve_batch
 from aisexec.services.data.lck.limits import LCK_CALLS_MAX, Limits
 from aisexec.services.data.lck.messages import (
     CheckDeadlock,
     Close,
+    CloseIdle,
     Escalate,
     LockRequest,
     Open,
+    OpenAndRequest,
     Purge,
     Unlock,
 )
@@ -75,6 +77,7 @@ LOCK_FLAGS = int(LckFlag.NO_QUEUE | LckFlag.ORPHAN | LckFlag.TIMED | LckFlag.NOT
 NO_QUEUE = int(LckFlag.NO_QUEUE)  # an int is faster than the flag
 TIMED = int(LckFlag.TIMED)
 MODES = frozenset(map(int, LckMode))
+LOCK_CALLS = frozenset({LckRequest.LOCK, LckRequest.LOCK_ASYNC})
 
 ANSWERS: Mapping[Result, tuple[CsError, LckStatus]] = {
     Result.GRANTED: (CsError.OK, LckStatus.GRANTED),
@@ -151,9 +154,9 @@ class Requests:
         """Return the request handlers by request id."""
         admin = AdminRequests(self._context, self._table, self._outbox)
         steps: dict[int, Step] = {
-            LckRequest.LOCK_ASYNC: self._request_lock,
-            LckRequest.UNLOCK: self._release,
-            LckRequest.RESOURCE_CLOSE: self._close_resource,
+            LckRequest.LOCK_ASYNC: one_by_one(self._request_lock),
+            LckRequest.UNLOCK: one_by_one(self._release),
+            LckRequest.RESOURCE_CLOSE: self._close_resources,
         }
         handlers: dict[LckRequest, Callable[[Session, bytes], None]] = {
             LckRequest.RESOURCE_OPEN: self._open,
@@ -243,16 +246,20 @@ class Requests:
         if error is not CsError.OK or is_async:
             self._answer(session, LckRequest(request.id), error)
         if error is CsError.OK:
-            self._send_open(session, request.resource, request.id, name, create=bool(request.flags))
+            create = bool(request.flags)
+            opened = self._begin_open(session, request.resource, request.id, name, create=create)
+            self._send_open(opened, create=create)
 
-    def _send_open(self, session: Session, number: int, call: int, name: bytes, *, create: bool) -> Opened:
+    def _begin_open(self, session: Session, number: int, call: int, name: bytes, *, create: bool) -> Opened:
         serial = self._outbox.next_serial()
         opened = session.opens[number] = Opened(name, serial)
         self._opening[serial] = session, number, call, name
         if create and self._table.find(name) is None:
             self._new_names.add(name)
-        self._outbox.send(Open(self._context.wall_time, name, serial, create))
         return opened
+
+    def _send_open(self, opened: Opened, *, create: bool = True) -> None:
+        self._outbox.send(Open(self._context.wall_time, opened.name, opened.serial, create))
 
     def _exceeds_open_limits(self, session: Session, name: bytes) -> bool:
         if len(session.opens) >= self.limits.opens:
@@ -269,6 +276,8 @@ class Requests:
         self._new_names.discard(name)
         if error is not CsError.OK:
             session.opens.pop(number, None)
+            if call in LOCK_CALLS:  # a second request may have repeated the Open, and that may succeed
+                self._outbox.send(Close(self._context.wall_time, name, serial))
         if session.client.id not in self.sessions:
             return
         if call == LckRequest.RESOURCE_OPEN_ASYNC:
@@ -282,14 +291,30 @@ class Requests:
                     self._end_pending(pending.message.serial, pending, error)
 
     def _close(self, session: Session, message: bytes) -> None:
-        self._answer(session, LckRequest.RESOURCE_CLOSE, self._close_resource(session, message))
-
-    def _close_resource(self, session: Session, message: bytes) -> CsError:
         opened = session.opens.pop(LCK_RESOURCE_REQUEST.unpack(message).resource, None)
-        if opened is None:
-            return CsError.BAD_HANDLE
-        self._send_close(session, [opened])
-        return CsError.OK
+        if opened is not None:
+            self._send_close(session, [opened])
+        self._answer(session, LckRequest.RESOURCE_CLOSE, CsError.BAD_HANDLE if opened is None else CsError.OK)
+
+    def _close_resources(self, session: Session, messages: Iterable[bytes]) -> list[CsError]:
+        # A malformed request must raise before any handle has left the session.
+        numbers = [LCK_RESOURCE_REQUEST.unpack(message).resource for message in messages]
+        found = [session.opens.pop(number, None) for number in numbers]
+        opens = tuple(filter(None, found))
+        combined = CloseIdle(self._context.wall_time, opens)
+        if not (self._are_idle(session, opens) and self._outbox.try_send(combined)):
+            self._send_close(session, opens)
+        return [CsError.BAD_HANDLE if opened is None else CsError.OK for opened in found]
+
+    def _are_idle(self, session: Session, opens: Collection[Opened]) -> bool:
+        """Return True if there are handles, and closing them releases no lock and ends no request."""
+        here, resources = self._context.nodeid, self._table.resources
+        requests = filter(None, map(self._pending.get, session.locks.values()))
+        busy = {pending.message.open_serial for pending in requests}
+        for name, serial in opens:
+            if serial in busy or name not in resources or resources[name].opens.get(Key(here, serial)) != {}:
+                return False
+        return bool(opens)
 
     def _send_close(self, session: Session, opens: Collection[Opened]) -> None:
         """Multicast Close for each of `opens`.
@@ -322,8 +347,9 @@ class Requests:
         opened = session.opens.get(request.resource)
         if (error := self._check_lock(session, request, opened, name)) is not CsError.OK:
             return error
+        is_first = opened is None
         if opened is None:
-            opened = self._send_open(session, request.resource, request.id, name, create=True)
+            opened = self._begin_open(session, request.resource, request.id, name, create=True)
         serial = self._outbox.next_serial()
         client = session.client
         session.locks[request.lock] = serial
@@ -346,8 +372,31 @@ class Requests:
             client, session=session, lock=request.lock, reply=reply, message=outgoing
         )
         self._policy.before_request(opened.name)
-        self._outbox.send(outgoing)
+        if not (is_first and self._outbox.try_send(OpenAndRequest(outgoing))):
+            # An earlier OpenAndRequest may yet be ignored, so only its delivery makes the Open unnecessary.
+            if opened.serial in self._opening and self._opening[opened.serial][2] in LOCK_CALLS:
+                self._send_open(opened)
+            self._outbox.send(outgoing)
         return CsError.OK
+
+    def repeat_in_parts(self, request: LockRequest) -> None:
+        """Send what is still wanted of an ignored OpenAndRequest. Its Unlock or Close may have gone ahead."""
+        if request.open_serial not in self._opening:
+            return
+        session, number, _, name = self._opening[request.open_serial]
+        opened = Opened(name, request.open_serial)
+        is_served = session.client.id in self.sessions and not self._is_leaving
+        if is_open := is_served and session.opens.get(number) == opened:
+            self._send_open(opened)
+        else:
+            self.on_opened(opened.serial, CsError.OK)
+        if (pending := self._pending.get(request.serial)) is None:
+            return
+        if is_open and not pending.cancelled:
+            self._outbox.send(request._replace(time=self._context.wall_time))
+        else:
+            result = Result.NOT_QUEUED if pending.cancelled else Result.CLOSED
+            self.on_outcome(request.to_lock(self._context.nodeid), result)
 
     def _check_lock(
         self, session: Session, request: LckLockRequest, opened: Opened | None, name: bytes
