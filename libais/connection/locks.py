@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
 from collections.abc import Awaitable, Callable
 from types import TracebackType
@@ -103,8 +102,11 @@ class Lock(Closing):
     def close(self) -> None:
         """Release the lock.  If the daemon is busy or hangs, this returns, and the release follows later."""
         self._session.granted.discard(self._lock)
-        with contextlib.suppress(deadline.Expired, TryAgainError), deadline.Deadline(ANSWER_MARGIN):
-            self._lock.release()
+        try:
+            with deadline.Deadline(ANSWER_MARGIN):
+                self._lock.release()
+        except (deadline.Expired, TryAgainError):
+            pass  # contextlib.suppress would cost three calls in every release
 
     async def aclose(self) -> None:
         """Release the lock from asyncio.  It is released even if the task is cancelled meanwhile."""

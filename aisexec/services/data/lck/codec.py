@@ -116,6 +116,8 @@ _MODES: Final = frozenset(map(int, LckMode))
 # Every lock and unlock passes through here, so the structs are used without building the layouts' tuples,
 # and these two messages are built without their constructors.
 _OP: Final = LCK_OP.struct
+_DETAILS: Final = LCK_DETAILS.struct
+_IDS: Final = {function: exec_id(SERVICE, function) for function in Function}
 _TIME, _SERIAL, _DETAIL, _NODEID, _NAME_SIZE = range(2, 7)
 
 
@@ -129,11 +131,11 @@ def _pack(
     tail: bytes = b"",
 ) -> bytes:
     size = _OP.size + len(name) + len(tail)
-    return _OP.pack(exec_id(SERVICE, function), size, time, serial, detail, nodeid, len(name)) + name + tail
+    return _OP.pack(_IDS[function], size, time, serial, detail, nodeid, len(name)) + name + tail
 
 
 def _pack_request(m: LockRequest, function: Function = Function.REQUEST) -> bytes:
-    details = LCK_DETAILS.struct.pack(m.open_serial, m.client, m.thread, m.signal, m.pid, m.mode, m.flags, 0)
+    details = _DETAILS.pack(m.open_serial, m.client, m.thread, m.signal, m.pid, m.mode, m.flags, 0)
     return _pack(function, m.time, m.name, m.serial, tail=details)
 
 
@@ -182,11 +184,6 @@ def _name(data: bytes, size: int) -> bytes:
     return data[_OP.size : _OP.size + size]
 
 
-def _check_mode(mode: int) -> None:
-    if mode not in _MODES:
-        raise AnomalyError(f"unknown lock mode {mode}")
-
-
 def decode_open(data: bytes) -> Open:
     op = _OP.unpack_from(data)
     return Open(op[_TIME], _name(data, op[_NAME_SIZE]), op[_SERIAL], bool(op[_DETAIL] & LckOpenFlag.CREATE))
@@ -199,9 +196,13 @@ def decode_close(data: bytes) -> Close:
 
 def decode_request(data: bytes) -> LockRequest:
     _, _, time, serial, _, _, size = _OP.unpack_from(data)
-    name = _name(data, size)
-    opened, client, thread, signal, pid, mode, flags, _ = LCK_DETAILS.unpack(data, _OP.size + size)
-    _check_mode(mode)
+    end = _OP.size + size
+    if size > NAME_MAX or end + _DETAILS.size > len(data):
+        raise AnomalyError(f"a request for a name of {size} bytes cannot have {len(data)} bytes")
+    opened, client, thread, signal, pid, mode, flags, _ = _DETAILS.unpack_from(data, end)
+    if mode not in _MODES:
+        raise AnomalyError(f"unknown lock mode {mode}")
+    name = data[_OP.size : end]
     return tuple.__new__(LockRequest, (time, name, serial, opened, client, thread, signal, pid, mode, flags))
 
 
@@ -308,7 +309,8 @@ def _entries(data: bytes) -> Iterable[Entry]:
         if not details.mode:
             yield Entry(name, key)
             continue
-        _check_mode(details.mode)
+        if details.mode not in _MODES:
+            raise AnomalyError(f"unknown lock mode {details.mode}")
         opened, owner = Key(key.nodeid, details.opened), Owner(key.nodeid, details.client, details.thread)
         lock = Lock(key, opened, owner, details.pid, details.mode, details.flags, head.since, details.signal)
         lock.number, lock.orphan = head.number, bool(details.orphan)

@@ -25,7 +25,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from copy import copy
 from functools import partial
-from typing import ClassVar, cast
+from typing import ClassVar, Final, cast
 
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.exchange import STATE_HEAD, Exchange, Origin, State
@@ -67,6 +67,9 @@ from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.lck import SERVICE_NAME, LckFlag, LckRequest
+
+_make: Final = tuple.__new__
+"""Builds a `Key` without its slow constructor, where every node does that for every lock."""
 
 
 class Lck(Service):
@@ -243,9 +246,9 @@ class Lck(Service):
 
     def _open(self, nodeid: int, name: bytes, serial: int, *, create: bool) -> None:
         error = CsError.OK
-        if self.table.has_opens(LCK_OPENS_MAX):
+        if self.table.opens >= LCK_OPENS_MAX and self.table.has_opens(LCK_OPENS_MAX):
             error = CsError.NO_RESOURCES
-        elif not self.table.open(name, Key(nodeid, serial), create=create):
+        elif not self.table.open(name, _make(Key, (nodeid, serial)), create=create):
             error = CsError.NOT_EXIST
         if nodeid == self.context.nodeid:
             self._requests.on_opened(serial, error)
@@ -259,7 +262,7 @@ class Lck(Service):
         time, handles = codec.decode_close_idle(data)
         if self.context.protocol_level >= LEVEL_2_1_0:
             for name, serial in handles:
-                self.table.close(name, Key(nodeid, serial), time)
+                self.table.close(name, _make(Key, (nodeid, serial)), time)
             self._notify_clients()
         elif nodeid == self.context.nodeid:
             for name, serial in handles:
@@ -286,8 +289,8 @@ class Lck(Service):
         self._notify_clients()
 
     def _on_unlock(self, nodeid: int, data: bytes) -> None:
-        message = codec.decode_unlock(data)
-        self.table.unlock(Key(nodeid, message.serial), message.time)
+        time, serial = codec.decode_unlock(data)
+        self.table.unlock(_make(Key, (nodeid, serial)), time)
         self._notify_clients()
 
     def _on_escalate(self, nodeid: int, data: bytes) -> None:

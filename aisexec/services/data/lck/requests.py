@@ -65,7 +65,7 @@ from aisexec_ipc.layouts.lck import (
     LckUnlockedNotice,
     LckWaitedForNotice,
 )
-from aisexec_ipc.layouts.sa import NAME_MAX
+from aisexec_ipc.layouts.sa import NAME_MAX, TIME_END
 from aisexec_ipc.structure import NamedTuple
 
 SECOND = 10**9
@@ -78,6 +78,9 @@ NO_QUEUE = int(LckFlag.NO_QUEUE)  # an int is faster than the flag
 TIMED = int(LckFlag.TIMED)
 MODES = frozenset(map(int, LckMode))
 LOCK_CALLS = frozenset({LckRequest.LOCK, LckRequest.LOCK_ASYNC})
+
+_make: Final = tuple.__new__
+"""Builds a structure without its slow constructor, where every lock needs one."""
 
 ANSWERS: Mapping[Result, tuple[CsError, LckStatus]] = {
     Result.GRANTED: (CsError.OK, LckStatus.GRANTED),
@@ -252,7 +255,7 @@ class Requests:
 
     def _begin_open(self, session: Session, number: int, call: int, name: bytes, *, create: bool) -> Opened:
         serial = self._outbox.next_serial()
-        opened = session.opens[number] = Opened(name, serial)
+        opened = session.opens[number] = _make(Opened, (name, serial))
         self._opening[serial] = session, number, call, name
         if create and self._table.find(name) is None:
             self._new_names.add(name)
@@ -312,7 +315,8 @@ class Requests:
         requests = filter(None, map(self._pending.get, session.locks.values()))
         busy = {pending.message.open_serial for pending in requests}
         for name, serial in opens:
-            if serial in busy or name not in resources or resources[name].opens.get(Key(here, serial)) != {}:
+            key = _make(Key, (here, serial))
+            if serial in busy or name not in resources or resources[name].opens.get(key) != {}:
                 return False
         return bool(opens)
 
@@ -336,7 +340,7 @@ class Requests:
 
     def _lock(self, session: Session, message: bytes) -> None:
         error = self._request_lock(session, message)
-        call = REQUEST_HEADER.unpack(message).id
+        call = REQUEST_HEADER.struct.unpack_from(message)[0]
         if error is not CsError.OK or call == LckRequest.LOCK_ASYNC:
             status = LckStatus.NO_MORE if error is CsError.NO_RESOURCES else LckStatus.WAITS
             self._context.respond(session.client.id, _outcome(LckRequest(call), error, status))
@@ -353,7 +357,7 @@ class Requests:
         serial = self._outbox.next_serial()
         client = session.client
         session.locks[request.lock] = serial
-        if request.flags & TIMED or not request.flags & NO_QUEUE:
+        if request.timeout != TIME_END and (request.flags & TIMED or not request.flags & NO_QUEUE):
             self._timeouts.set(request.timeout / SECOND, serial)
         outgoing = LockRequest(
             self._context.wall_time,
@@ -580,7 +584,7 @@ class Requests:
         """Record that a local client now holds a lock, with fencing token `number`, under the lease."""
         assert number > 0
         self.granted += 1
-        self.holders[serial] = Holder(session, lock, number)
+        self.holders[serial] = _make(Holder, (session, lock, number))
         self._policy.start_lease()
 
     def drop_holder(self, serial: int) -> None:

@@ -222,8 +222,11 @@ class Table:
         resource = self.find(name)
         if resource is None or key not in resource.opens:
             return
-        self.outcomes += [Outcome(lock, Result.CLOSED) for lock in resource.opens[key].values()]
-        _finish(self._closing(resource, key))
+        if locks := resource.opens[key]:
+            self.outcomes += [Outcome(lock, Result.CLOSED) for lock in locks.values()]
+            _finish(self._closing(resource, key))
+        else:
+            self._remove_handle(resource, key)
         self._serve(resource, time)
 
     def _closing(self, resource: Resource, key: Key) -> Work:
@@ -239,9 +242,12 @@ class Table:
                 self._remove(resource, lock, None)
             yield _CLOSE_COST
         if resource.opens.get(key) is locks:
-            del resource.opens[key]
-            self.opens -= 1
-            self._opens_by_node[key.nodeid] -= 1
+            self._remove_handle(resource, key)
+
+    def _remove_handle(self, resource: Resource, key: Key) -> None:
+        del resource.opens[key]
+        self.opens -= 1
+        self._opens_by_node[key.nodeid] -= 1
 
     def leave(self, nodeid: int, time: int) -> None:
         """Close all handles of a member's clients."""
@@ -328,7 +334,7 @@ class Table:
         resource = self.find(name)
         if resource is None or lock.opened not in resource.opens:
             self.outcomes.append(Outcome(lock, Result.CLOSED))
-        elif self.has_locks(LCK_LOCKS_MAX):
+        elif len(self.locks) >= LCK_LOCKS_MAX and self.has_locks(LCK_LOCKS_MAX):
             self.outcomes.append(Outcome(lock, Result.NO_MORE))
         elif resource.held and self._is_duplicate(resource, lock):
             self.outcomes.append(Outcome(lock, Result.DUPLICATE))
@@ -559,8 +565,9 @@ class Table:
         elif lock.number == reading:  # a range for every grant would outrun the clock
             self.range_start, self.number = lock.number, lock.number + LCK_NUMBERS - 1
         self._hold(resource, lock)
-        self.outcomes.append(Outcome(lock, Result.GRANTED))
-        self.notify_first_waiter(resource, lock)
+        self.outcomes.append(tuple.__new__(Outcome, (lock, Result.GRANTED)))  # the constructor is slow
+        if resource.waiting:
+            self.notify_first_waiter(resource, lock)
 
     def _notify_holders(self, resource: Resource, lock: Lock) -> None:
         """Queue a notification for each holder that blocks `lock` and asked to be told of waiters."""
