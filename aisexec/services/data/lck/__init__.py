@@ -20,7 +20,8 @@ members ignore it too. Its sender then repeats it as `Open` and `LockRequest`, o
 later messages overtake these, so none of them may depend on the ignored one:
 
 * A request or a handle that its client has given up meanwhile is not repeated.
-* Until `OpenAndRequest` has been applied, a further request through its handle follows an `Open` of its own.
+* The node's further requests for that resource wait until `OpenAndRequest` is delivered, and so keep their
+  order. To make that wait rare, only a resource that does not exist yet gets this message.
 * `CloseIdle` never releases a lock.
 
 Failover of a lock

@@ -275,6 +275,8 @@ class Lck(Service):
             self._request(nodeid, message)
         elif nodeid == self.context.nodeid:
             self._requests.repeat_in_parts(message)
+        if nodeid == self.context.nodeid:
+            self._requests.send_behind(message.name)
 
     def _on_request(self, nodeid: int, data: bytes) -> None:
         self._request(nodeid, codec.decode_request(data))

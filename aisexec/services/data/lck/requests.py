@@ -77,7 +77,6 @@ LOCK_FLAGS = int(LckFlag.NO_QUEUE | LckFlag.ORPHAN | LckFlag.TIMED | LckFlag.NOT
 NO_QUEUE = int(LckFlag.NO_QUEUE)  # an int is faster than the flag
 TIMED = int(LckFlag.TIMED)
 MODES = frozenset(map(int, LckMode))
-LOCK_CALLS = frozenset({LckRequest.LOCK, LckRequest.LOCK_ASYNC})
 
 _make: Final = tuple.__new__
 """Builds a structure without its slow constructor, where every lock needs one."""
@@ -139,6 +138,10 @@ class Requests:
         """The resources that these will create.  They count towards the limit, as a batch opens many."""
         self._pending: dict[int, PendingLock] = {}
         """Requests that have no final outcome yet, by serial number."""
+        self._busy: dict[int, int] = {}
+        """The number of these for each handle that has any, by the handle's serial number."""
+        self._behind: dict[bytes, list[int]] = {}
+        """The resources that have an OpenAndRequest in flight, each with the requests that wait for it."""
         self._tickets = Tickets[PendingLock](context)
         self.holders: dict[int, Holder] = {}
         """Holders of the locks granted to local clients, by serial number."""
@@ -215,11 +218,11 @@ class Requests:
             self.drop_holder(serial)
             if (pending := self._pending.get(serial)) is not None:
                 self._report(serial, pending, Result.CLOSED)
-                self._pending.pop(serial, None)
+                self._forget(serial)
         for ticket in list(self._tickets.made_by(client.id)):
             self._tickets.drop(ticket)
         ticket = self._tickets.on_disconnect(client.id)
-        if (pending := self._pending.pop(ticket, None)) is not None:
+        if (pending := self._forget(ticket)) is not None:
             self._tickets.drop(ticket)
             self._timeouts.cancel(ticket)
             pending.session.locks.pop(pending.lock, None)
@@ -279,8 +282,6 @@ class Requests:
         self._new_names.discard(name)
         if error is not CsError.OK:
             session.opens.pop(number, None)
-            if call in LOCK_CALLS:  # a second request may have repeated the Open, and that may succeed
-                self._outbox.send(Close(self._context.wall_time, name, serial))
         if session.client.id not in self.sessions:
             return
         if call == LckRequest.RESOURCE_OPEN_ASYNC:
@@ -305,15 +306,13 @@ class Requests:
         found = [session.opens.pop(number, None) for number in numbers]
         opens = tuple(filter(None, found))
         combined = CloseIdle(self._context.wall_time, opens)
-        if not (self._are_idle(session, opens) and self._outbox.try_send(combined)):
+        if not (self._are_idle(opens) and self._outbox.try_send(combined)):
             self._send_close(session, opens)
         return [CsError.BAD_HANDLE if opened is None else CsError.OK for opened in found]
 
-    def _are_idle(self, session: Session, opens: Collection[Opened]) -> bool:
+    def _are_idle(self, opens: Collection[Opened]) -> bool:
         """Return True if there are handles, and closing them releases no lock and ends no request."""
-        here, resources = self._context.nodeid, self._table.resources
-        requests = filter(None, map(self._pending.get, session.locks.values()))
-        busy = {pending.message.open_serial for pending in requests}
+        here, resources, busy = self._context.nodeid, self._table.resources, self._busy
         for name, serial in opens:
             key = _make(Key, (here, serial))
             if serial in busy or name not in resources or resources[name].opens.get(key) != {}:
@@ -373,13 +372,24 @@ class Requests:
         )
         reply = Reply.EVENT if request.id == LckRequest.LOCK_ASYNC else Reply.RESPONSE
         self._pending[serial] = PendingLock(
-            client, session=session, lock=request.lock, reply=reply, message=outgoing
+            client,
+            session=session,
+            resource=request.resource,
+            lock=request.lock,
+            reply=reply,
+            message=outgoing,
         )
+        self._busy[opened.serial] = self._busy.get(opened.serial, 0) + 1
         self._policy.before_request(opened.name)
-        if not (is_first and self._outbox.try_send(OpenAndRequest(outgoing))):
-            # An earlier OpenAndRequest may yet be ignored, so only its delivery makes the Open unnecessary.
-            if opened.serial in self._opening and self._opening[opened.serial][2] in LOCK_CALLS:
-                self._send_open(opened)
+        is_new = is_first and opened.name not in self._table.resources and opened.name not in self._behind
+        if is_new and self._outbox.try_send(OpenAndRequest(outgoing)):
+            self._behind[opened.name] = []
+            return CsError.OK
+        if is_first:
+            self._send_open(opened)
+        if opened.name in self._behind:
+            self._behind[opened.name].append(serial)
+        else:
             self._outbox.send(outgoing)
         return CsError.OK
 
@@ -390,17 +400,35 @@ class Requests:
         session, number, _, name = self._opening[request.open_serial]
         opened = Opened(name, request.open_serial)
         is_served = session.client.id in self.sessions and not self._is_leaving
-        if is_open := is_served and session.opens.get(number) == opened:
+        if is_served and session.opens.get(number) == opened:
             self._send_open(opened)
         else:
             self.on_opened(opened.serial, CsError.OK)
-        if (pending := self._pending.get(request.serial)) is None:
+        self._send_if_wanted(request.serial)
+
+    def send_behind(self, name: bytes) -> None:
+        """Send the requests that have waited for the delivery of this resource's OpenAndRequest."""
+        for serial in self._behind.pop(name, ()):
+            self._send_if_wanted(serial)
+
+    def _send_if_wanted(self, serial: int) -> None:
+        if (pending := self._pending.get(serial)) is None or self._is_leaving:
             return
+        request = pending.message
+        is_open = pending.session.opens.get(pending.resource) == (request.name, request.open_serial)
         if is_open and not pending.cancelled:
             self._outbox.send(request._replace(time=self._context.wall_time))
         else:
             result = Result.NOT_QUEUED if pending.cancelled else Result.CLOSED
             self.on_outcome(request.to_lock(self._context.nodeid), result)
+
+    def _forget(self, serial: int) -> PendingLock | None:
+        """Remove a request from the pending ones, and return it if it was there."""
+        if (pending := self._pending.pop(serial, None)) is not None:
+            handle = pending.message.open_serial
+            if others := self._busy.pop(handle) - 1:
+                self._busy[handle] = others
+        return pending
 
     def _check_lock(
         self, session: Session, request: LckLockRequest, opened: Opened | None, name: bytes
@@ -510,7 +538,7 @@ class Requests:
         else:
             self._tickets.complete(serial, _outcome(LckRequest.WAIT, error, status, number=number))
         if not waits:
-            del self._pending[serial]
+            self._forget(serial)
             self._timeouts.cancel(serial)
 
     def _notify_granted(self, pending: PendingLock, error: CsError, status: LckStatus, number: int) -> None:

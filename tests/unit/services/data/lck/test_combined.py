@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from aisexec.services.base.messages import LEVEL_2_0_0
+from aisexec.services.base.messages import LEVEL_2_0_0, LEVEL_2_1_0
 from aisexec.services.data.lck import engine
 from aisexec.services.data.lck.codec import Function
 from aisexec_ipc.errors import CsError
@@ -109,6 +109,20 @@ def test_ignored_messages_are_repeated_in_parts(program: LockClient) -> None:
     assert set(program.node.lck.table.resources) == {b"a"}
 
 
+@pytest.mark.parametrize("level", [LEVEL_2_0_0, LEVEL_2_1_0])
+def test_requests_for_one_name_keep_their_order(program: LockClient, level: int) -> None:
+    node = program.node
+    sent = send(program, ask(2, b"a"), ask(3, b"a"), ask(4, b"b"), ask(5, b"a"))
+    assert sent == [Function.OPEN_AND_REQUEST, Function.OPEN] * 2
+    node.context.protocol_level = level
+    node.deliver()
+    assert [lock.owner.thread for resource, lock in node.lck.table if resource.name == b"a"] == [2, 3, 5]
+
+
+def test_existing_name_is_opened_by_a_message_of_its_own(program: LockClient) -> None:
+    assert send(program, ask(2, b"r")) == [Function.OPEN, Function.REQUEST]
+
+
 def test_second_request_does_not_depend_on_an_ignored_open(program: LockClient) -> None:
     send(program, ask(2, b"a"), unlock_request(2), ask(3, b"a", resource=2))
     deliver_beside_older_node(program.node)
@@ -138,7 +152,7 @@ def test_ignored_request_is_not_repeated_once_it_is_given_up(
     assert node.lck._requests._is_leaving or not node.lck._requests._pending
 
 
-def test_repeated_open_leaves_no_handle_after_the_first_has_failed(
+def test_requests_behind_a_failed_open_get_its_error(
     program: LockClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = program.node
