@@ -9,15 +9,10 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.calls import pack_request
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
-from aisexec_ipc.layouts.lck import LckMode, LckRequest, LckStatus
+from aisexec_ipc.layouts.lck import LckRequest, LckStatus
 from libais.lck._codec import close_request, unlock_request
-from tests.harness.shared.unit.lck import SECOND, LockClient, Node, outcomes
-
-
-def ask(number: int, name: bytes, resource: int | None = None) -> bytes:
-    layout = lck.LCK_LOCK_REQUEST
-    fields = resource or number, number, number, 0, SECOND, LckMode.EXCLUSIVE, 0
-    return layout.struct.pack(LckRequest.LOCK_ASYNC, layout.size + len(name), *fields) + name
+from tests.harness.shared.unit.lck import LockClient, Node, outcomes
+from tests.unit.services.data.lck.batch_calls import ask
 
 
 def errors_of(program: LockClient, *requests: bytes) -> list[int]:

@@ -15,21 +15,12 @@ from aisexec_ipc.layouts.calls import pack_request
 from aisexec_ipc.layouts.lck import LckRequest, LckStatus
 from libais.lck._codec import close_request, unlock_request
 from tests.harness.shared.unit.lck import LockClient, Node, outcomes
-from tests.unit.services.data.lck.test_batches import ask
+from tests.unit.services.data.lck.batch_calls import ask, send
 
 
 @pytest.fixture
 def program() -> LockClient:
     return LockClient(Node(), 1)
-
-
-def send(program: LockClient, *requests: bytes) -> list[Function]:
-    """Send a batch, and return the messages that it has added to the send queue."""
-    context = program.node.context
-    before = len(context.sent)
-    program.node.handlers[LckRequest.BATCH].handler(program.client, lck.pack_batch(requests))
-    context.answers.clear()
-    return [Function(message[0]) for message in context.sent[before:]]
 
 
 def deliver_beside_older_node(node: Node) -> None:

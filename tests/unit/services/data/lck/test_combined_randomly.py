@@ -16,8 +16,7 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.lck import LckFlag, LckNotice, LckRequest, LckStatus
 from libais.lck._codec import close_request, unlock_request
 from tests.harness.shared.unit.lck import SECOND, LockClient, Node
-from tests.unit.services.data.lck.test_batches import ask
-from tests.unit.services.data.lck.test_combined import send
+from tests.unit.services.data.lck.batch_calls import ask, send
 
 COMBINED = (Function.OPEN_AND_REQUEST, Function.CLOSE_IDLE)
 
