@@ -35,16 +35,16 @@ from tests.unit.services.data.msg.support import send_request
 
 TRIPS = {
     # call: (rotations, ordered messages)
-    "durable dictionary write": (3.2, 3.15),
-    "volatile dictionary write": (1.05, 1.0),
-    "kv.put": (1.0, 3.02),
-    "volatile job": (1.15, 2.0),
-    "durable job": (2.25, 4.0),
-    "saMsgMessageSend": (1.0, 1.12),
-    "saMsgMessageSendReceive": (4.2, 2.35),
-    "stream of saMsgMessageSendAsync": (0.07, 1.01),
-    "stream with its reader": (1.3, 1.14),
-    "lock on a new name": (1.0, 4.0),
+    "durable dictionary write": (1.0, 3.02),
+    "volatile dictionary write": (1.0, 1.0),
+    "kv.put": (1.02, 3.0),
+    "volatile job": (1.0, 2.0),
+    "durable job": (1.0, 4.0),
+    "saMsgMessageSend": (1.0, 1.1),
+    "saMsgMessageSendReceive": (2.05, 2.27),
+    "stream of saMsgMessageSendAsync": (0.07, 0.95),
+    "stream with its reader": (0.14, 1.0),
+    "lock on a new name": (1.0, 2.06),
 }
 
 LATENCY = 0.00005
