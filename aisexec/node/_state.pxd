@@ -18,6 +18,7 @@ cdef class NodeState(Batches):
     cdef public Multicasts multicasts
     cdef public object next_journal_step
     cdef public long long expected_requests
+    cdef public bint must_pace_clients
     cdef public double message_expected_at
 
     cdef double next_due(self) noexcept

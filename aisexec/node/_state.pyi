@@ -33,6 +33,8 @@ class NodeState(Batches):
     """A callback that is called once, after all received messages have been delivered."""
     expected_requests: int
     """The calls of `Context.expect_request` since the turn last reset this count."""
+    must_pace_clients: bool
+    """True if `Context.pace_clients` has been called since then."""
     message_expected_at: float
     """The time of the last call of `Context.expect_message`."""
 

@@ -28,6 +28,7 @@ from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.base.service import Service, SyncWait
 from aisexec.services.base.slices import Slices
 from aisexec.services.base.timers import Alarm
+from aisexec.totem.core import State
 from aisexec.totem.sequence import HALF, MASK
 from aisexec.totem.stack import Totem
 from aisexec.totem.types import Log, Stall
@@ -71,6 +72,7 @@ class Node(Protocol):
     joined_in: dict[int, int]
     services: dict[int, Service]
     expected_requests: int
+    must_pace_clients: bool
     message_expected_at: float
 
     @property
@@ -242,6 +244,8 @@ class ServiceContext:
 
     def have_all_received(self, mark: int) -> bool:
         core = self._executive.totem.core
+        if core.state is not State.OPERATIONAL:  # recovery also counts what a departed member never got
+            return False
         # The upper bound keeps an old mark from looking new when the sequence numbers wrap around.
         return not 0 < (mark - core.safe_aru) & MASK <= (core.my_high_delivered - core.safe_aru) & MASK < HALF
 
@@ -299,6 +303,9 @@ class ServiceContext:
 
     def expect_request(self) -> None:
         self._executive.expected_requests += 1
+
+    def pace_clients(self) -> None:
+        self._executive.must_pace_clients = True
 
     def expect_message(self) -> None:
         self._executive.message_expected_at = self._executive.now

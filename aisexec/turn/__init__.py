@@ -18,7 +18,7 @@ longest holds. Those marked † apply only if all nodes run aisexec.
   per second.
 * Streams of calls (`pacing`): as long as for streaming, while clients follow one `saMsgMessageSendAsync` with
   another. It is tripled only if no other client of the node has called for at least 5 ms. There is no
-  hold for a queue group, or for a queue that another client reads and that is over a quarter full.
+  hold while any client sends to a queue group, or to another client's queue that is not almost empty.
 * Request-reply (`pacing`): 1 ms, or 2 ms on a slow ring. The other nodes receive the message no later than
   they otherwise would.
 * Relocking: 1 ms per visit, while a client keeps releasing and requesting a lock that the node grants

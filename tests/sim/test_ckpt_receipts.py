@@ -200,3 +200,23 @@ def test_delivery_is_safe_beside_the_previous_release(start, late_opens, change)
     assert [size_on(cluster, nodeid) for nodeid in cluster.nodes] == [20, 20, 20]
     cluster.faults.clear()
     users[1].finish_call()
+
+
+def test_recovery_does_not_count_a_change_that_the_departed_node_lacks(start, late_opens, monkeypatch):
+    cluster, users = start(3)
+    lose_long_frames(cluster)
+    users[1].begin_call(CHANGES["store"])
+    wait_for_commit(cluster)
+    service = cluster.nodes[1].executive.services[Ckpt.id]
+    (_, mark), *_ = service._persistence.receipts.changes
+    verdicts, on_configuration = [], Ckpt.on_configuration
+
+    def ask_first(self, change):
+        if self is service and change.transitional:
+            verdicts.append(self.context.have_all_received(mark))
+        on_configuration(self, change)
+
+    monkeypatch.setattr(Ckpt, "on_configuration", ask_first)
+    cluster.nodes[3].end("crash")
+    users[1].finish_call()
+    assert verdicts == [False]

@@ -279,6 +279,9 @@ class Context(Protocol):
     def expect_request(self) -> None:
         """Note that the client that was just answered streams, so that a token visit may wait for more."""
 
+    def pace_clients(self) -> None:
+        """Cancel that wait, because it serves all clients, and one of them must not send any faster."""
+
     def expect_message(self) -> None:
         """Note that a client is likely to answer the message being delivered, so that the token may wait."""
 

@@ -34,6 +34,9 @@ MSG_OVERTAKEN_MAX: Final = 32
 MSG_OVERTAKEN_BYTES_MAX: Final = 256 * 1024
 """A read waits for its client's asynchronous sends if more than this many, or these bytes, are in flight."""
 
+MSG_STREAM_SHARE: Final = 1 / 128
+"""The token waits for a stream of sends to another client's queue until this share of the area is used."""
+
 MSG_REFUSED_MAX: Final = 3 * MSG_IN_FLIGHT_MAX
 """Number of refusals to remember for each sending node. That covers its messages, jobs and moves in flight.
 """

@@ -18,6 +18,7 @@ from aisexec.services.data.msg.limits import (
     MSG_IN_FLIGHT_MAX,
     MSG_OVERTAKEN_BYTES_MAX,
     MSG_OVERTAKEN_MAX,
+    MSG_STREAM_SHARE,
     MSG_TRACKS_MAX,
     Limits,
 )
@@ -458,20 +459,23 @@ class Requests:
     ) -> None:
         """Count a send as in flight, and have the token wait for the next one unless a reader falls behind.
 
-        A full queue drops such a message, perhaps silently. The sender must be back at its ordinary pace well
-        before the queue is half full, because a reader then multicasts each removal and becomes slower.
+        A full queue drops such a message, perhaps silently. So a stream runs faster only while it takes next
+        to nothing of the room that a reader has for its own delays.
         """
         queue = None if destination in self._table.groups else self._table.names.get(destination)
         area = queue.areas[priority] if queue is not None and is_silent else None
         conn.stream = area if conn.stream is area or not conn.in_flight else None
         conn.longest = max(conn.longest, size) if conn.in_flight else size
         conn.in_flight += 1
-        if queue is None:
-            return
+        if queue is None or self._may_outrun_reader(conn, queue, priority):
+            self._context.pace_clients()
+        else:
+            self._context.expect_request()
+
+    def _may_outrun_reader(self, conn: Connection, queue: Queue, priority: int) -> bool:
         reader = self.reading.of(queue)
         has_other_reader = queue.opener is not None and (reader is None or reader.conn is not conn)
-        if not (has_other_reader and self._may_exceed(queue.areas[priority], conn, 0.25)):
-            self._context.expect_request()
+        return has_other_reader and self._may_exceed(queue.areas[priority], conn, MSG_STREAM_SHARE)
 
     def _may_exceed(self, area: Area, conn: Connection, share: float) -> bool:
         """Return whether a client's sends in flight could fill an area beyond this share."""

@@ -45,16 +45,17 @@ def send_async(
 
 
 @pytest.mark.parametrize(
-    ("sender", "waits"), [(1, 25), (0, 25), (None, 50)], ids=["remote", "local", "itself"]
+    ("sender", "waits"), [(1, 7), (0, 7), (None, 50)], ids=["remote", "local", "itself"]
 )
 def test_token_waits_for_a_sender_until_it_outruns_another_reader(
     ring: Ring, reader: FakeClient, monkeypatch: pytest.MonkeyPatch, sender: int | None, waits: int
 ) -> None:
     client, expect = reader if sender is None else FakeClient(ring.nodes[sender]), Mock()
     monkeypatch.setattr(client.node.context, "expect_request", expect)
+    monkeypatch.setattr(client.node.context, "pace_clients", pace := Mock())
     for _ in range(50):
-        send_async(client, bytes(AREA // 100))
-    assert expect.call_count == waits
+        send_async(client, bytes(AREA // 1000))
+    assert (expect.call_count, pace.call_count) == (waits, 50 - waits)
 
 
 # Reads that overtake.
