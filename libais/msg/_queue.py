@@ -350,6 +350,7 @@ class Queue(Closing):
         if not self.closed:
             self._ask("saMsgQueueClose", MsgRequest.QUEUE_CLOSE)
             self._closed = True
+            self._handle._queues.pop(self.number, None)
 
     acancel = threaded(cancel)
     aretention_time_set = change(threaded(retention_time_set))

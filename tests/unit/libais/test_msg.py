@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gc
+import weakref
 from collections.abc import Iterator
 
 import gevent
@@ -144,3 +146,13 @@ def test_missing_queue_error_says_how_to_create_it(executive: ScriptedExecutive,
 def test_number_as_data_raises_a_clear_type_error(handle: msg.Handle) -> None:
     with pytest.raises(TypeError, match="values must be bytes, not int"):
         handle.send("jobs", 17)  # type: ignore[arg-type]
+
+
+def test_handle_does_not_keep_a_closed_queue(executive: ScriptedExecutive, handle: msg.Handle) -> None:
+    executive.respond(CsError.OK)
+    executive.respond(CsError.OK)
+    with handle.open("orders") as queue:
+        reference = weakref.ref(queue)
+    del queue
+    gc.collect()
+    assert reference() is None
