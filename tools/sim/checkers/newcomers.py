@@ -60,9 +60,9 @@ def _compare(using: list[ClientHistory], start: Started, program: ClientHistory,
     for other in using:
         if other.service != service or other.incarnation == program.incarnation:
             continue
+        if other.ended is not None and other.ended.at <= call.until:
+            continue
         closed = [one.called.at for one in _calls([other], f"{service}.close")]
-        if other.ended is not None:
-            closed.append(other.ended.at)
         for opened in _calls([other], f"{service}.open"):
             there = opened.done and opened.about[1] == name and opened.until < start.at
             if there and not any(opened.until < at <= call.until for at in closed):
