@@ -16,7 +16,8 @@
 # make install     install into PREFIX (/usr/local) below DESTDIR; `make uninstall` removes it
 # make deb         build a Debian package in build/deb
 # make rpm         build an RPM package in build/rpm
-# make wheels      build x86-64 and arm64 wheels in dist/, for each installed Python from 3.11 on
+# make wheels      build the sdist, and x86-64 and arm64 wheels for each installed Python from 3.11 on, in dist/
+# make dist        build the files of a release in dist/: the sdist, the wheels, the Debian package and SHA256SUMS
 # make clean       remove .venv and everything that was built
 # A named target first installs what it needs: system packages (as root), then a Python environment in .venv.
 
@@ -37,7 +38,7 @@ library_sources = $(wildcard libais/src/* libais/ocf/*.c libais/include/*.h liba
 	ipc/layouts/*.py) ipc/guard.c ipc/ring.c ipc/ring_files.c ipc/semaphore.c
 
 .PHONY: all demo quick test test-all test-vm lint docs coverage sim fuzz bench libais examples install uninstall deb \
-	rpm wheels clean
+	rpm wheels dist clean
 
 # The prerequisites inherit this variable, so missing system packages are only listed, also for root.
 all: bootstrap_options = --check
@@ -166,7 +167,7 @@ uninstall:
 
 # Packages are built from a copy, so that they contain no build products of this checkout and leave none.
 copy_sources = tar -c --exclude='*.so' --exclude='_*.c' --exclude=__pycache__ --exclude=.venv \
-	--exclude=./libais/lib --exclude=./build --exclude=./.git --exclude='./.*' .
+	--exclude=./libais/lib --exclude=./build --exclude=./dist --exclude=./.git --exclude='./.*' .
 
 deb: bootstrap-deb
 	@rm -rf build/deb && mkdir -p build/deb/source
@@ -187,9 +188,19 @@ rpm: bootstrap-rpm
 		--define "__python3 $$(command -v $(PYTHON))" rpm/aisexec.spec
 	@find build/rpm/RPMS -name '*.rpm'
 
+# Example: make wheels PYTHONS=python3.13 ARCHS=x86_64
+PYTHONS ?=
+
 wheels: bootstrap-lint
-	@tools/wheel
+	@tools/wheel $(PYTHONS)
 	@ls dist/*.whl
+
+# The directory is emptied first, so that it has no file of an earlier build.
+dist: bootstrap-deb
+	@rm -rf dist
+	@$(MAKE) --no-print-directory wheels deb
+	@cp build/deb/*.deb dist
+	@cd dist && sha256sum aisexec* >SHA256SUMS && cat SHA256SUMS
 
 bootstraps = $(addprefix bootstrap-,demo test ci lint docs drop-in deb rpm vm)
 .PHONY: $(bootstraps)
