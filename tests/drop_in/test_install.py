@@ -11,6 +11,7 @@ import pytest
 
 from aisexec.version import VERSION
 from tests.drop_in.package_root import clean_environment
+from tests.harness.shared.original_documents import COMPILE_OVERVIEWS
 
 pytestmark = pytest.mark.timeout(1200)
 """The timeout includes the build."""
@@ -163,6 +164,26 @@ def test_c_programs_find_headers_and_library(place: Place) -> None:
     module = [str(place.prefix / "lib/aisexec/bin/python"), "-m", "libais"]
     cflags, libs = ask(*module, "--cflags"), ask(*module, "--libs", "ckpt", "evs")
     assert compile_and_run(place.directory, cflags, libs) == expected
+
+
+def test_original_include_lines_compile(place: Place) -> None:
+    """The variables make the compiler search this prefix, as it searches /usr/local by default."""
+    paths = {"C_INCLUDE_PATH": str(place.prefix / "include"), "LIBRARY_PATH": str(place.prefix / "lib")}
+    environment = {**clean_environment(), **paths}
+    subprocess.run(["sh", "-euc", COMPILE_OVERVIEWS], cwd=place.directory, env=environment, check=True)
+
+
+def test_headers_of_other_software_survive_install_and_uninstall(tmp_path: Path) -> None:
+    place = Place(tmp_path)
+    include = place.prefix / "include"
+    others = {include / name for name in ("openais/saClm.h", "corosync/evs.h", "corosync/cpg.h")}
+    for header in others:
+        header.parent.mkdir(parents=True, exist_ok=True)
+        header.write_text("/* other */\n")
+    place.install()
+    place.install("remove")
+    assert {path for path in include.rglob("*") if not path.is_dir()} == others
+    assert {header.read_text() for header in others} == {"/* other */\n"}
 
 
 def test_modified_files_survive_reinstall_and_uninstall(place: Place) -> None:

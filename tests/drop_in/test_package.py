@@ -14,6 +14,7 @@ from aisexec.version import VERSION
 from tests.drop_in import package_root
 from tests.drop_in.deb import package_for, this_release
 from tests.harness import abilities
+from tests.harness.shared.original_documents import COMPILE_OVERVIEWS
 
 pytestmark = pytest.mark.timeout(1200)
 """The timeout includes building the package."""
@@ -218,6 +219,27 @@ exec /usr/bin/python3 /run/shared/service.py /lib/systemd/system/corosync.servic
     assert "totem.cluster_name (str) = single" in lines
     assert any(line.startswith("Quorate:") and line.endswith("Yes") for line in lines), output
     assert lines[-1] == "ended"
+
+
+def test_original_include_lines_compile_beside_corosyncs_headers(
+    package: Path, work: Path, tmp_path: Path
+) -> None:
+    if not Path("/usr/include/corosync/cpg.h").exists():
+        pytest.skip("needs packages: libcpg-dev")
+    shared = tmp_path / "shared"
+    shared.mkdir()
+    shutil.copy(package, shared / "aisexec.deb")
+    script = f"""
+cd /run/shared
+dpkg --install --auto-deconfigure aisexec.deb
+{COMPILE_OVERVIEWS}
+printf '#include <corosync/%s.h>\\n' cpg evs saCkpt | cc -Wall -Werror -fsyntax-only -x c -
+dpkg --remove --force-depends aisexec
+dpkg --listfiles libcpg-dev | grep '\\.h$' | xargs ls
+test ! -L /usr/include/openais
+test ! -e /usr/include/corosync/saClm.h
+"""
+    package_root.run(script, shared, work)
 
 
 def test_removal_ends_only_its_own_guards(package: Path, work: Path, tmp_path: Path) -> None:
