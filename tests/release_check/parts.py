@@ -75,6 +75,7 @@ def parts_for(commit):
         "year-patroni": _year("patroni", seed),
         "routine": _drop_in(["test_routine.py"]),
         "integrations": _drop_in(INTEGRATIONS),
+        "dist": _drop_in(["test_dist.py", "test_original_documents.py"]),
         "pairs": _pairs(int(commit[:7], 16)),
         "simulations": Part(_module("tests.release_check.seeds", seed, SIMULATION_CPU_SECONDS)),
     }

@@ -12,7 +12,7 @@ def images():
     """Build what does not depend on the commit."""
     if reason := debian.missing():
         sys.exit(f"The release check {reason}")
-    for kind in ("postgresql", "patroni", "mariadb", "nginx", "redis"):
+    for kind in ("fresh", "postgresql", "patroni", "mariadb", "nginx", "redis"):
         print(debian.installed("12", kind))
     print(debian.installed(this_release(), "pcs"))
     print(debian.downloaded("12", "nginx", "python3-apt"))
