@@ -62,7 +62,7 @@ def test_package_has_the_commands_that_its_files_name(sbin: str, tmp_path: Path)
     (package,) = checkout.glob("build/rpm/RPMS/*/*.rpm")
     archive = subprocess.check_output(["rpm2archive", "-"], input=package.read_bytes())
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
-        files = {member.name.removeprefix("."): member for member in tar}
+        files = {member.name.removeprefix("."): member for member in tar if not member.isdir()}
         settings = [name for name in files if re.search("/systemd/system/|/logrotate.d/", name)]
         text = b"".join(tar.extractfile(files[name]).read() for name in settings).decode()
     named = set(re.findall(r"/usr/s?bin/(?:ais|corosync)[\w-]*", text))
@@ -71,3 +71,4 @@ def test_package_has_the_commands_that_its_files_name(sbin: str, tmp_path: Path)
         target = Path(command).parent / files[command].linkname if files[command].issym() else command
         assert files[os.path.normpath(target)].isfile()
     assert any(name.endswith("/LICENSE") for name in files)
+    assert {"/usr/include/openais", "/usr/include/corosync/saClm.h"} <= set(files)
