@@ -28,6 +28,18 @@ def launch(module: str, *arguments: object, package: str = "aisexec_guard") -> l
     return [sys.executable, "-I", "-S", "-c", start, *map(str, arguments)]
 
 
+def launch_or(fallback: Sequence[str], module: str, *arguments: object) -> list[str]:
+    """Return a command like that of `launch`, which runs `fallback` if its user cannot run the module.
+
+    That happens if aisexec is installed in a private directory, or an upgrade of Python has moved its files.
+    """
+    import shlex
+
+    script = f'[ -r "$0" ] && [ -x "$1" ] && exec "$@"; exec {shlex.join(fallback)}'
+    source = Path(__file__).with_name(f"{module}.py")
+    return ["/bin/sh", "-c", script, str(source), *launch(module, *arguments)]
+
+
 def is_launch_of(module: str, argv: Sequence[str]) -> bool:
     """Return True if `launch` has built a command for this module, in this installation or another."""
     match argv:

@@ -374,6 +374,9 @@ The guard recognises a unit by a cleanup command that ends in this prefix and a 
 PINGER: Final = "aisexec-pinger"
 """Stands for the program in pinger.py at the start of a command. The executive replaces it."""
 
+URL_CHECKER: Final = "aisexec-url-checker"
+"""Stands for the program in url_checker.py at the start of a command. The executive replaces it."""
+
 UNMOUNTER: Final = "aisexec-unmounter"
 """Stands for the program in unmounter.py at the start of a command. The executive replaces it."""
 MOUNTED_ELSEWHERE: Final = 3

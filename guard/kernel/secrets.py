@@ -9,7 +9,7 @@ from typing import Final
 
 from aisexec_guard.protocol import AGENT_SECRETS, NOT_SHOWN, SECRET_MIN
 
-OWN_PREFIXES: Final = ("SA_AMF_", "OCF_")
+OWN_PREFIXES: Final = ("SA_AMF_", "OCF_", "AISEXEC_CHECK_")
 """The prefixes of the variables that the daemon sets by itself."""
 
 

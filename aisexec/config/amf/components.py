@@ -15,6 +15,7 @@ from aisexec.config.amf.grammar import Item
 from aisexec.config.amf.identity import identity
 from aisexec.config.amf.standby import REPLICAS
 from aisexec.config.amf.steps import STOP_COMMAND, Step
+from aisexec.config.amf.url_checks import check_argv
 from aisexec.config.types.cluster import DEFAULT_TIMES, OCF_ROOT, Check, Component, Kind, Recovery, Times
 from aisexec.config.types.wrappers import KILL_UNIT
 
@@ -271,7 +272,8 @@ def _check(step: Step, builder: Builder, otherwise: Check | None = None) -> Chec
     """Return the check that the step's `check` line defines, or `otherwise` if it has none."""
     if "check" in step.lines:
         period = _period(step, builder)
-        return Check("check", _command(step, "check", builder), period, min(5.0, max(1.0, period)))
+        command = check_argv(step.lines["check"], builder.problems)
+        return Check("check", command, period, min(5.0, max(1.0, period)))
     if "every" in step.lines and otherwise is None:
         builder.problems.error(step.lines["every"].where, "'every' without a 'check'", "remove it")
     return otherwise

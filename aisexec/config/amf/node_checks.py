@@ -9,10 +9,10 @@ from typing import Final
 
 from aisexec.config.amf.building import Builder, suggest
 from aisexec.config.amf.check_options import count, duration, user
-from aisexec.config.amf.commands import argv
 from aisexec.config.amf.grammar import Block, Item
+from aisexec.config.amf.url_checks import check_argv
 from aisexec.config.types.cluster import LINK_CHECK, Group, NodeCheck
-from aisexec.config.types.wrappers import DRAIN, PING
+from aisexec.config.types.wrappers import DRAIN, PING, url_of
 
 NODE_CHECKS_MAX: Final = 256
 """The most `node_check` blocks in a file."""
@@ -154,8 +154,8 @@ def _script(script: str, *arguments: str) -> NodeCheck:
 
 
 def _run(item: Item, builder: Builder) -> NodeCheck:
-    command = argv(item, builder.problems)
-    if command and (problem := builder.machine.command_problem(command[0])):
+    command = check_argv(item, builder.problems)
+    if command and not url_of(command) and (problem := builder.machine.command_problem(command[0])):
         builder.problems.objection(item.where, f"run: {problem}", "install it")
     return NodeCheck("", command)
 

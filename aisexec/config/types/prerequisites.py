@@ -17,6 +17,7 @@ from typing import Final
 from aisexec.config.types.cluster import SHIPPED_SCRIPTS, Cluster, Component, Kind, Unit, is_service_block
 from aisexec.config.types.disk_identity import disk_of
 from aisexec.config.types.disks import may_be_disk, mount_unit_of, pool_of, source_of
+from aisexec.config.types.wrappers import url_of
 from aisexec_ipc.structure import NamedTuple
 
 VALIDATE: Final = "validate-all"
@@ -231,7 +232,7 @@ def _for_start(unit: Unit, earlier: _Earlier) -> Listed:
             earlier = earlier.joined(_PROGRAM)
         yield from _for_step(step, earlier)
         earlier = earlier.joined(_provided_by(step))
-        if step.check is not None and step.check.key == "check":
+        if step.check is not None and step.check.key == "check" and not url_of(step.check.argv):
             yield from _program(Origin(step, "check"), step.check.argv, earlier)
 
 

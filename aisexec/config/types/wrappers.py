@@ -41,6 +41,31 @@ DRAIN: Final = ("/bin/sh", "-c", '[ ! -e "$1" ] || { echo "$1 exists"; exit 1; }
 The daemon recognises such a check by this prefix.
 """
 
+_ASK_URL_ONCE: Final = """\
+import base64, http.client, sys, urllib.parse as parse
+url = parse.urlsplit(sys.argv[1] if sys.argv[1:] else input())
+server = http.client.HTTPConnection(url.hostname, url.port or 80)
+server.connect()
+if url.scheme == "http":
+    login = base64.b64encode(parse.unquote_to_bytes(f"{url.username}:{url.password or ''}"))
+    headers = {"Authorization": b"Basic " + login} if "@" in url.netloc else {}
+    server.request("GET", url.path + "?" * bool(url.query) + url.query, headers=headers)
+    status = server.getresponse().status
+    sys.exit(f"the server answered with status {status}" if status >= 400 else 0)
+"""
+ASK_URL: Final = ("python3", "-I", "-S", "-c", _ASK_URL_ONCE)
+"""A prefix for the URL of a check. It is part of the configuration digest, so it must not change.
+
+It runs only where guard/url_checker.py cannot, as on a node of release 2.0.0 that has fetched the cluster's
+definitions.
+"""
+
+
+def url_of(argv: tuple[str, ...]) -> str:
+    """Return the URL of a check, or "" if the check is a command."""
+    return argv[-1] if argv[:-1] == ASK_URL else ""
+
+
 _SHOWN_AS: Final = {KILL_UNIT: "systemctl stop ", UNLESS_MISSING: "", STOP_REPLICA: ""}
 
 

@@ -11,6 +11,8 @@ from aisexec.config.types.cluster import Component, Kind
 from aisexec.services.failover.amf.drivers.ocf import NOT_RUNNING
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION
 from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON, UNFENCING
+from aisexec_guard.check_protocol import RESIDENT
+from aisexec_guard.protocol import URL_CHECKER
 from aisexec_tools.sim.cluster.fence_devices import FAILED, Action
 from aisexec_tools.sim.cluster.node import Node
 from aisexec_tools.sim.cluster.software import Software, fence_command
@@ -100,6 +102,8 @@ class RehearsedSoftware(Software):
         about = self._components.get(process.component)
         if about is not None and about.systemd_unit and tuple(process.argv) == about.instantiate:
             return self._start_unit
+        if about is not None and (RESIDENT in process.env or process.argv[0] == URL_CHECKER):
+            return lambda process: self._answer_check(process, about)
         return super()._find(process)
 
     # Starting.
@@ -137,7 +141,7 @@ class RehearsedSoftware(Software):
         if about is None:  # the search for strays finds nothing, and agents have no metadata
             process.exit(NOT_RUNNING if argv[-1] == "monitor" else 0)
             return
-        command, behaviour = self._commands[component, argv], self._stage.behaviour(component)
+        command = self._commands[component, argv]
         if argv[:1] == ("env",):  # an agent's start or stop
             argv = tuple(word for word in argv[1:] if "=" not in word.partition("/")[0])
         if argv == about.instantiate:
@@ -145,14 +149,17 @@ class RehearsedSoftware(Software):
             self._leave_running(process, command)
             process.finish(seconds, int(is_refused))
         elif about.check is not None and argv == about.check.argv:
-            seconds = inf if component in self._hung else behaviour.answer
-            process.after(seconds, lambda: process.exit(self._status(about)))
+            self._answer_check(process, about)
         elif argv in (about.terminate, about.cleanup):
             self._stop(process)
         else:
             if about.kind is Kind.CLEANUP:
                 self._leave_running(process, command)
             process.exit()
+
+    def _answer_check(self, process: Process, about: Component) -> None:
+        seconds = inf if about.name in self._hung else self._stage.behaviour(about.name).answer
+        process.after(seconds, lambda: process.exit(self._status(about)))
 
     def _status(self, about: Component) -> int:
         if not self._records.runs(about.name) and about.kind is Kind.AGENT:

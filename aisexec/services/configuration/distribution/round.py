@@ -25,7 +25,11 @@ from aisexec.services.configuration.distribution.messages import (
     Result,
     Verdict,
 )
-from aisexec.services.configuration.distribution.refusals import with_compared_disks, without_own_disks
+from aisexec.services.configuration.distribution.refusals import (
+    refuse_url_checks,
+    with_compared_disks,
+    without_own_disks,
+)
 
 VOTE_POLL: Final = 0.02
 """The seconds between two tests of whether the new service definitions are in use."""
@@ -110,6 +114,9 @@ class Round:
 
     def _decide(self, new: Reconfiguration | None) -> None:
         context, verdicts = self._context, dict(sorted(self._verdicts.items()))
+        if new is not None and (refusal := refuse_url_checks(new.options.amf, context.protocol_level)):
+            self._end(Result.REFUSED, refusal)  # the old node's own error would quote the password
+            return
         if new is not None and self._disks:
             verdicts = with_compared_disks(verdicts, self._disks, context.options, new.options)
         verdicts = without_own_disks(verdicts, (context.options if new is None else new.options).amf)

@@ -13,8 +13,8 @@ from typing import Final
 from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import Check, Component, Kind, Times
 from aisexec.config.types.stop_time import command_timeout
-from aisexec.config.types.wrappers import UNLESS_MISSING
-from aisexec.services.base.programs import DECLARED_TIMEOUT, Command, Mounted, Ran, Started, describe_failure
+from aisexec.config.types.wrappers import UNLESS_MISSING, url_of
+from aisexec.services.base.programs import DECLARED_TIMEOUT, Command, Mounted, Ran, Started
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Mode, UnitEnvironment
 from aisexec.services.failover.amf.drivers.extended_start import StartExtension
@@ -27,6 +27,7 @@ from aisexec.services.failover.amf.drivers.systemd import (
     is_systemd_check,
     own_start_timeout,
 )
+from aisexec.services.failover.amf.drivers.url_checks import describe_check, with_url_checker
 from aisexec.services.failover.amf.limits import START_EXTENSION_MAX
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.totem.types import LOG_WARNING
@@ -169,16 +170,17 @@ class ProcessDriver:
 
     def check_command(self, component: Component, check: Check) -> Command:
         """Return the command for a component's periodic check."""
-        command = self._command(component, check.argv)
+        command = with_url_checker(self._command(component, check.argv), check.duration)
         return command._replace(user=component.check_options.user or command.user)
 
     def check_problem(self, component: Component, result: Ran) -> str:
         """Return the problem that a periodic check has found, or an empty string."""
         if not (result.status or result.timed_out):
             return ""
-        if component.check is not None and is_inconclusive(component.check.argv, result):
+        argv = () if component.check is None else component.check.argv
+        if is_inconclusive(argv, result):
             return ""
-        problem = f"its check {describe_failure(result)}"
+        problem = f"its check {describe_check(argv, result)}"
         return "failed: " + self._check_timeout(component, result, problem, "it")
 
     def check_now(self, component: Component) -> Task:
@@ -369,4 +371,5 @@ def declared_timeout(component: Component) -> dict[str, str]:
 
 
 def _problem(argv: tuple[str, ...], result: Ran) -> str:
-    return f"{argv[0]} {describe_failure(result)}" if result.status or result.timed_out else ""
+    program = "the request" if url_of(argv) else argv[0]
+    return f"{program} {describe_check(argv, result)}" if result.status or result.timed_out else ""

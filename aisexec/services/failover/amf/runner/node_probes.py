@@ -25,6 +25,7 @@ from aisexec.services.base.programs import (
 )
 from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES, SHOW_LOAD_STATE
+from aisexec.services.failover.amf.drivers.url_checks import describe_check, with_url_checker
 from aisexec.services.failover.amf.messages import NO_TROUBLE, TroubleCause, TroubleReport
 from aisexec.services.failover.amf.runner import own_checks
 from aisexec.services.failover.amf.runner.prober import PROBE_TIMEOUT, UNITS_PER_QUERY
@@ -201,7 +202,8 @@ class Probe:
         self._request = host.dispatcher.register(partial(self._on_ran, command))
         self._watch = self._request if RESIDENT in env else 0
         self._run_began_at = host.context.now
-        host.programs.run(self._request, NODE_CHECK_PREFIX + check.name, command, check.timeout)
+        name = NODE_CHECK_PREFIX + check.name
+        host.programs.run(self._request, name, with_url_checker(command, check.timeout), check.timeout)
 
     def _environment(self) -> dict[str, str]:
         """Return what a command needs to repeat its test in one process, unless a result is awaited."""
@@ -238,7 +240,8 @@ class Probe:
         if self._kills == KILLS_REPORTED_AFTER and (warning := self.warning) is not None:
             names = result.survivors
             self._host.context.log(LOG_WARNING, f"The {warning.reason}: {names}; {MAKE_IT_A_STEP}")
-        self._count(describe_failure(result) if result.status or result.timed_out else "")
+        problem = describe_check(self._check.argv, result) if result.status or result.timed_out else ""
+        self._count(problem.removeprefix("failed: "))
 
     def _on_link(self, event: Watched) -> None:
         now = self._host.context.now

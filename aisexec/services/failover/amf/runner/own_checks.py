@@ -9,12 +9,12 @@ from typing import Final
 
 from aisexec.config.types.cluster import Cluster
 from aisexec.config.types.resources import address_of
-from aisexec.config.types.wrappers import PING
+from aisexec.config.types.wrappers import PING, url_of
 from aisexec.services.base.programs import Programs, Ran
 from aisexec.services.failover.amf.limits import TEXT_MAX
 from aisexec.version import VERSION
 from aisexec_guard.check_protocol import EVERY, FAILURE, NO_ANSWER, RESIDENT, TIMEOUT, VIRTUAL_IPS
-from aisexec_guard.protocol import PINGER
+from aisexec_guard.protocol import PINGER, URL_CHECKER
 
 PGCHECK: Final = "aisexec-pgcheck"
 VIRTUAL_IPS_MAX: Final = 256
@@ -39,7 +39,7 @@ def pinger_variables(argv: tuple[str, ...], cluster: Cluster, nodeid: int) -> di
 
 def is_own(argv: tuple[str, ...]) -> bool:
     """Return True if the command is one of aisexec's checks itself, and no script that calls one."""
-    return argv[0].rpartition("/")[2] in (PINGER, PGCHECK)
+    return argv[0].rpartition("/")[2] in (PINGER, PGCHECK, URL_CHECKER) or bool(url_of(argv))
 
 
 def can_be_resident(argv: tuple[str, ...], programs: Programs) -> bool:

@@ -1,0 +1,72 @@
+"""Parse the test of a `check` line or of a node check's `run` line, which is a URL or a command.
+
+No message quotes a URL's login or query, because they may be secret.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from typing import Final
+
+from aisexec.config.amf.commands import argv
+from aisexec.config.amf.grammar import Item
+from aisexec.config.problems import Problems
+from aisexec.config.types.wrappers import ASK_URL
+
+URL_MAX: Final = 2048
+"""The most characters in the URL of a check."""
+
+_SCHEME: Final = re.compile(r"""(["']?)([a-z][a-z0-9+.-]*)://(.*)\1""", re.IGNORECASE)
+_REST: Final = re.compile(
+    r"(?P<login>(?:[^%/?#\[\]]|%[0-9a-fA-F]{2})+@)?"
+    r"(?P<server>(?:[\w.-]+|\[(?P<ipv6>[0-9a-fA-F:.]+)\])(?::(?P<port>[0-9]{1,5}))?)"
+    r"(?P<path>/[^?#@]*)?(?P<query>\?[^#@]*)?"
+)
+_FORMS: Final = "write http://HOST[:PORT]/PATH or tcp://HOST:PORT"
+
+
+def check_argv(item: Item, problems: Problems) -> tuple[str, ...]:
+    """Return the command that performs a test, or report an error and return ()."""
+    if (url := _SCHEME.fullmatch(item.value) or _SCHEME.match(item.value.lstrip("\"'"))) is None:
+        return argv(item, problems)
+    scheme, rest = url[2].lower(), url[3]
+    parts = _REST.fullmatch(rest)
+    if scheme not in ("http", "https", "tcp"):
+        what, write = f"a check cannot use {scheme}://", f"{_FORMS}, or a command"
+    elif len(item.value) > URL_MAX:
+        what, write = f"the URL is longer than {URL_MAX} characters", "shorten it"
+    elif not re.fullmatch(r"[!-~]*", item.value):
+        what = "the URL is followed by other words, or has a space or a character that is not ASCII"
+        write = "write only the URL, with %20 for a space"
+    elif parts is None or url[0] != item.value or not _is_valid_server(parts):
+        what = "the URL is not valid"
+        write = f"{_FORMS}, with an IPv6 address in brackets, and %XX for special characters, as in %40 for @"
+    elif scheme == "https":
+        what = "https:// is not supported, because an expired certificate would fail the check on every node"
+        write = f"use http://, or write {item.key} = {_curl_line(parts)}"
+    elif scheme == "tcp" and (not parts["port"] or rest.removesuffix("/") != parts["server"]):
+        what, write = "a tcp:// URL needs a host and a port, and nothing else", "write tcp://HOST:PORT"
+    elif scheme == "tcp":
+        return (*ASK_URL, f"tcp://{parts['server']}")
+    else:
+        login, path, query = parts["login"] or "", parts["path"] or "/", parts["query"] or ""
+        return (*ASK_URL, f"http://{login}{parts['server']}{path}{query}")
+    problems.error(item.where, f"{item.key}: {what}", write)
+    return ()
+
+
+def _is_valid_server(parts: re.Match[str]) -> bool:
+    try:
+        ipaddress.IPv6Address(parts["ipv6"] or "::")
+    except ValueError:
+        return False
+    return 0 < int(parts["port"] or 80) < 65536
+
+
+def _curl_line(parts: re.Match[str]) -> str:
+    import shlex
+
+    login, query = "USER:PASSWORD@" if parts["login"] else "", "?QUERY" if parts["query"] else ""
+    url = f"https://{login}{parts['server']}{parts['path'] or '/'}{query}"
+    return f"curl --fail --silent --show-error --insecure --output /dev/null {shlex.quote(url)}"
