@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import Final, Protocol
 
 from aisexec.config.types.cluster import DLM_AGENT
-from aisexec.config.types.wrappers import without_wrappers
+from aisexec.config.types.wrappers import ASK_URL, without_wrappers
 from aisexec.host.guard_files import NoteFile, name_of, record_of
 from aisexec.host.kept_clients import KeptClients
 from aisexec.host.watchers import READ, WRITE, Loop, Watcher
@@ -27,7 +27,7 @@ from aisexec_guard import protocol
 from aisexec_guard.codec import decode_report, encode, release_with_leftovers
 from aisexec_guard.kernel.executives import find_guard
 from aisexec_guard.kernel.handles import ProcessHandle
-from aisexec_guard.launch import AGENTS_COMMANDS, build, launch
+from aisexec_guard.launch import AGENTS_COMMANDS, build, launch, launch_or
 from aisexec_guard.protocol import LINE_MAX, NOTIFIER, STOPPER, UNMOUNTER, Request
 
 ANSWER_TIMEOUT: Final = 5.0
@@ -401,6 +401,8 @@ class GuardedPrograms(GuardRequests):
             return launch("stopper", *argv[1:])
         if tuple(argv[:1]) == (protocol.PINGER,):
             return launch("pinger", *argv[1:])
+        if tuple(argv[:1]) == (protocol.URL_CHECKER,):
+            return launch_or(ASK_URL, "url_checker", *argv[1:])
         if tuple(argv[:1]) == (UNMOUNTER,):
             return launch("unmounter", *argv[1:])
         return [str(AGENTS_COMMANDS / "aisexec-dlm") if word == DLM_AGENT else word for word in argv]
