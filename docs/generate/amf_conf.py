@@ -97,7 +97,9 @@ STEPS: Final = {
 
 OPTIONS: Final = {
     "check": Key(
-        "COMMAND", "Runs a health check. The step counts as started only after the check has succeeded."
+        "COMMAND",
+        "Runs a health check, which can also be a [URL](#url-checks). The step counts as started only after"
+        " the check has succeeded.",
     ),
     "every": Key("DURATION", "Sets the interval between checks.", f"{CHECK_PERIOD:g} s. {_AGENT_TIME}"),
     "fall": Key("NUMBER", "The step has failed after this many failed checks in a row.", "1"),
@@ -300,7 +302,7 @@ TESTS: Final = {
     "drain": Key(
         "/PATH", "Passes if the file does not exist. Create the file to move services off the node."
     ),
-    "run": Key("COMMAND", "Passes if the command exits with status 0."),
+    "run": Key("COMMAND", "Passes if the command exits with status 0. It can also be a [URL](#url-checks)."),
 }
 
 TEST_OPTIONS: Final = {

@@ -39,3 +39,14 @@ def test_service_that_follows_a_leader_is_left_out():
     files = cluster("alpha beta gamma", AMF.replace("node_checks", "takeover_check") + follower)
     assert [group.label for group in read(files)[1].left_out] == ["vip"]
     assert perform(Setting(files), Scenario((Failure("node", (1,)),))).effect("db").after == (2,)
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("check", ["http://localhost/", "aisexec-pgcheck alive http://localhost:8008"])
+def test_own_check_finds_a_hang_as_a_command_does(check):
+    def effect_of(test):
+        files = cluster("alpha beta gamma", f"service db {{\n run = /usr/bin/db\n check = {test}\n}}\n")
+        return perform(Setting(files), Scenario((Failure("hang", service="db"),))).effect("db")
+
+    assert effect_of(check) == effect_of("/usr/bin/ask")
+    assert not effect_of(check).dead

@@ -4,7 +4,7 @@ import pytest
 
 from aisexec.config.types.wrappers import PING
 from aisexec_guard.check_protocol import LIFETIME, RESIDENT, VIRTUAL_IPS
-from aisexec_guard.protocol import PINGER
+from aisexec_guard.protocol import PINGER, URL_CHECKER
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import Failover
@@ -174,3 +174,19 @@ def test_old_guard_gets_no_resident_check_until_its_upgrade(monkeypatch):
     site.guard.upgrade_guard()
     assert site.stays(5)
     assert site.residents() == BOTH
+
+
+def test_url_checks_are_resident_also_for_a_step_with_a_directory(monkeypatch):
+    url = "http://ann:hush@localhost/"
+    text = CONF.replace("ping = 192.0.2.254", "run = tcp://localhost:1")
+    text = text.replace(f"{PGCHECK} alive http://127.0.0.1:8008", f"{url}\n directory = /srv")
+    site = Site(monkeypatch, text)
+    assert site.residents() == [URL_CHECKER, URL_CHECKER]
+    before = len(site.of(URL_CHECKER))
+    assert site.stays(5 * EVERY)
+    assert len(site.of(URL_CHECKER)) == before
+    assert not any("hush" in str((process.argv, process.env)) for process in site.started)
+    (check,) = (process for process in site.of(URL_CHECKER) if process.is_alive and process.input == url)
+    check.exit(1, "http://localhost/ answered with status 503")
+    assert not site.stays(EVERY)
+    assert [event.output for event in site.check_events()] == ["http://localhost/ answered with status 503"]

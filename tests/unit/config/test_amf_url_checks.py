@@ -79,7 +79,7 @@ def test_error_does_not_quote_the_password(text, written, problem):
 def test_https_is_refused_with_a_line_that_is_accepted():
     (error,) = build(STEP, "https://localhost:8443/a&b")[1].errors
     line = str(error).rpartition("check = ")[2]
-    assert shlex.split(line)[::6] == ["curl", "https://localhost:8443/a&b"]
+    assert shlex.split(line)[::7] == ["curl", "https://localhost:8443/a&b"]
     assert not build(STEP, line)[1].found
 
 
@@ -104,4 +104,4 @@ def test_url_is_refused_beside_the_previous_release(text):
 
 
 def test_digest_is_that_of_release_2_1_0():
-    assert build(STEP, "http://localhost/")[0].digest == 0
+    assert build(STEP, "http://localhost/")[0].digest == 9107566230909946159

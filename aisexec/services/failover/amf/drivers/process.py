@@ -371,5 +371,6 @@ def declared_timeout(component: Component) -> dict[str, str]:
 
 
 def _problem(argv: tuple[str, ...], result: Ran) -> str:
-    program = "the request" if url_of(argv) else argv[0]
-    return f"{program} {describe_check(argv, result)}" if result.status or result.timed_out else ""
+    if not (result.status or result.timed_out):
+        return ""
+    return f"{'the request' if url_of(argv) else argv[0]} {describe_check(argv, result)}"
