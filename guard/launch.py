@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 import zlib
 from collections.abc import Sequence
@@ -33,8 +34,6 @@ def launch_or(fallback: Sequence[str], module: str, *arguments: object) -> list[
 
     That happens if aisexec is installed in a private directory, or an upgrade of Python has moved its files.
     """
-    import shlex
-
     script = f'[ -r "$0" ] && [ -x "$1" ] && exec "$@"; exec {shlex.join(fallback)}'
     source = Path(__file__).with_name(f"{module}.py")
     return ["/bin/sh", "-c", script, str(source), *launch(module, *arguments)]

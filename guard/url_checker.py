@@ -23,9 +23,8 @@ NEXT_ADDRESS_DELAY = 0.25
 """The seconds after which the next address is tried as well, as in RFC 8305."""
 HEADERS_MAX = 64 * 1024
 """The most bytes in the headers of an answer, together with those of its interim answers."""
-BODY_MAX = 1024 * 1024
 BODY_TIME_MAX = 0.1
-"""The most bytes and seconds for which a body is read. Servers log an error if a client leaves it unread."""
+"""The most seconds for which a body is read. Servers log an error if a client leaves it unread."""
 SHOWN_MAX = 120
 """The most characters of the URL in a problem, which the daemon must not have to shorten."""
 PROGRESS_INTERVAL = 0.02
@@ -152,13 +151,12 @@ def _read_status(connection: _socket.socket) -> int:
 
 
 def _discard_body(connection: _socket.socket, seconds: float) -> None:
-    deadline, size = time.monotonic() + seconds, 0
+    deadline = time.monotonic() + seconds
     try:
-        while size < BODY_MAX and (left := deadline - time.monotonic()) > 0:
+        while (left := deadline - time.monotonic()) > 0:
             connection.settimeout(left)
-            if not (data := connection.recv(HEADERS_MAX)):
+            if not connection.recv(HEADERS_MAX):
                 return
-            size += len(data)
     except OSError:  # the status has decided
         pass
 

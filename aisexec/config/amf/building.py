@@ -187,7 +187,8 @@ class Builder:
 
     def unknown(self, item: Item, known: Collection[str]) -> None:
         """Report an unknown key and suggest a known one."""
-        self.problems.error(item.where, f"unknown key {item.key!r}", suggest(item.key, known))
+        key = item.key.partition("://")[0]  # a line without '=' may have a URL with a password
+        self.problems.error(item.where, f"unknown key {key!r}", suggest(key, known))
 
 
 def looks_like_time(value: str) -> bool:

@@ -36,7 +36,8 @@ def argv(item: Item, problems: Problems) -> tuple[str, ...]:
     elif wrong := _paste_mistake(item, words):
         problems.error(item.where, *wrong)
     elif not words[0].startswith("/") and "/" in words[0]:
-        problems.error(item.where, f"{words[0]!r} is a relative path", "use an absolute path")
+        what = "a URL is not a program" if ":/" in words[0] else f"{words[0]!r} is a relative path"
+        problems.error(item.where, what, "use an absolute path")
     else:
         _warn_of_shell(item, words, problems)
         _warn_of_exec(item, words, problems)

@@ -156,6 +156,8 @@ def _items(block: Block, builder: Builder) -> dict[str, Item]:
         if item.key in SERVICE_KEYS:
             if found.setdefault(item.key, item) is not item:
                 builder.problems.error(item.where, f"duplicate {item.key!r}", "write it once")
+        elif item.key.startswith("check") and "://" in item.key:
+            builder.problems.error(item.where, "'check' has no '='", "write check = URL")
         elif is_alert_line(item):
             what, write = "an alert is for the whole cluster", "write alert = ... outside the service"
             builder.problems.error(item.where, what, write)

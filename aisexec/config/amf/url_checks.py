@@ -1,7 +1,4 @@
-"""Parse the test of a `check` line or of a node check's `run` line, which is a URL or a command.
-
-No message quotes a URL's login or query, because they may be secret.
-"""
+"""Parse a check, which is a URL or a command. No error quotes a URL's login or query, which may be secret."""
 
 from __future__ import annotations
 
@@ -47,11 +44,9 @@ def check_argv(item: Item, problems: Problems) -> tuple[str, ...]:
         write = f"use http://, or write {item.key} = {_curl_line(parts)}"
     elif scheme == "tcp" and (not parts["port"] or rest.removesuffix("/") != parts["server"]):
         what, write = "a tcp:// URL needs a host and a port, and nothing else", "write tcp://HOST:PORT"
-    elif scheme == "tcp":
-        return (*ASK_URL, f"tcp://{parts['server']}")
     else:
-        login, path, query = parts["login"] or "", parts["path"] or "/", parts["query"] or ""
-        return (*ASK_URL, f"http://{login}{parts['server']}{path}{query}")
+        target = (parts["path"] or "/") + (parts["query"] or "") if scheme == "http" else ""
+        return (*ASK_URL, f"{scheme}://{parts['login'] or ''}{parts['server']}{target}")
     problems.error(item.where, f"{item.key}: {what}", write)
     return ()
 
@@ -65,8 +60,6 @@ def _is_valid_server(parts: re.Match[str]) -> bool:
 
 
 def _curl_line(parts: re.Match[str]) -> str:
-    import shlex
-
     login, query = "USER:PASSWORD@" if parts["login"] else "", "?QUERY" if parts["query"] else ""
-    url = f"https://{login}{parts['server']}{parts['path'] or '/'}{query}"
-    return f"curl --fail --silent --show-error --insecure --output /dev/null {shlex.quote(url)}"
+    url = f"https://{login}{parts['server']}{parts['path'] or '/'}{query}".replace("'", "%27")
+    return f"curl --fail --silent --show-error --insecure --output /dev/null '{url}'"

@@ -76,6 +76,20 @@ def test_error_does_not_quote_the_password(text, written, problem):
     assert "hush" not in error
 
 
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        (STEP.replace("check =", "check:"), "'check' has no '='"),
+        (NODE.replace("run = TEST", "run: TEST"), "unknown key 'run: http'"),
+        (STEP.replace("/bin/web", "TEST"), "a URL is not a program"),
+    ],
+)
+def test_misplaced_url_is_not_quoted(text, problem):
+    errors = str(list(map(str, build(text, "http://ann:hush@localhost/")[1].errors)))
+    assert problem in errors
+    assert "hush" not in errors
+
+
 def test_https_is_refused_with_a_line_that_is_accepted():
     (error,) = build(STEP, "https://localhost:8443/a&b")[1].errors
     line = str(error).rpartition("check = ")[2]

@@ -37,10 +37,8 @@ def refuse_url_checks(cluster: Cluster, protocol_level: int) -> str:
         steps = (step for number in group.units for step in cluster.units[number].components)
         checks = (*(step.check for step in steps), *group.node_checks, *group.role_checks)
         if any(check is not None and url_of(check.argv) for check in checks):
-            return (
-                f"Service {group.label} has a URL as a check, which needs aisexec 2.1.0, but a node runs"
-                " 2.0.0. Finish the upgrade first, or use a command such as curl."
-            )
+            what = f"Service {group.label} has a URL as a check, which needs aisexec 2.1.0"
+            return f"{what}, but a node runs 2.0.0. Finish the upgrade first, or use a command such as curl."
     return ""
 
 

@@ -12,7 +12,7 @@ from aisexec.services.base.service import Context
 from aisexec.services.configuration.definitions import connectivity
 from aisexec.services.configuration.definitions.comparison import differences, unpack_summary
 from aisexec.services.configuration.definitions.engine import Definitions
-from aisexec.services.configuration.distribution import preview
+from aisexec.services.configuration.distribution import preview, refusals
 from aisexec.services.configuration.distribution.limits import APPLY_TIMEOUT
 from aisexec.services.configuration.distribution.messages import (
     Commit,
@@ -24,11 +24,6 @@ from aisexec.services.configuration.distribution.messages import (
     Propose,
     Result,
     Verdict,
-)
-from aisexec.services.configuration.distribution.refusals import (
-    refuse_url_checks,
-    with_compared_disks,
-    without_own_disks,
 )
 
 VOTE_POLL: Final = 0.02
@@ -114,12 +109,12 @@ class Round:
 
     def _decide(self, new: Reconfiguration | None) -> None:
         context, verdicts = self._context, dict(sorted(self._verdicts.items()))
-        if new is not None and (refusal := refuse_url_checks(new.options.amf, context.protocol_level)):
+        if new and (refusal := refusals.refuse_url_checks(new.options.amf, context.protocol_level)):
             self._end(Result.REFUSED, refusal)  # the old node's own error would quote the password
             return
         if new is not None and self._disks:
-            verdicts = with_compared_disks(verdicts, self._disks, context.options, new.options)
-        verdicts = without_own_disks(verdicts, (context.options if new is None else new.options).amf)
+            verdicts = refusals.with_compared_disks(verdicts, self._disks, context.options, new.options)
+        verdicts = refusals.without_own_disks(verdicts, (context.options if new is None else new.options).amf)
         named = zip(node_names(context, verdicts), verdicts.values(), strict=True)
         reports = tuple(
             NodeReport(name, verdict.errors, verdict.warnings, verdict.changes) for name, verdict in named
