@@ -8,6 +8,7 @@ from aisexec import limits as daemon
 from aisexec.config import limits as config
 from aisexec.config import live_logging
 from aisexec.config.amf import alerts as alert_config
+from aisexec.config.amf.url_checks import URL_MAX
 from aisexec.diagnostics import blackbox, log_outputs, recorder
 from aisexec.host import realtime
 from aisexec.journal import limits as journal
@@ -25,6 +26,7 @@ from aisexec.services.ledger import changes
 from aisexec.totem import limits as totem
 from aisexec.turn import slow_readers
 from aisexec_guard import protocol as guard
+from aisexec_guard import url_checker
 from aisexec_guard.kernel import bus, system_log, watches
 from aisexec_ipc import limits as ipc
 from aisexec_ipc.layouts import cmap, sa, votequorum
@@ -147,6 +149,9 @@ FAILOVER: Final = (
         "The start fails.",
     ),
     Limit("Size of a command with its environment", size(guard.LINE_MAX), "The command is not started."),
+    Limit("URL of a check", f"{count(URL_MAX)} characters", "The file is refused."),
+    Limit("Headers of the answer to a URL check", size(url_checker.HEADERS_MAX), "The check fails."),
+    Limit("Addresses that a URL check tries", count(url_checker.ADDRESSES_MAX), "Further ones are ignored."),
     Limit(
         "Lines of a program's output that go to the system log",
         f"{count(system_log.BURST_LINES)} at once, then {system_log.LINES_PER_SECOND} per second",
