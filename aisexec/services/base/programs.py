@@ -20,6 +20,7 @@ from aisexec_guard.protocol import NODE_CHECK_PREFIX as NODE_CHECK_PREFIX
 from aisexec_guard.protocol import STOP_SETTINGS as STOP_SETTINGS
 from aisexec_guard.protocol import STOPPER as STOPPER
 from aisexec_guard.protocol import UNKNOWN_STATUS as UNKNOWN_STATUS
+from aisexec_guard.protocol import URL_CHECKER as URL_CHECKER
 from aisexec_guard.protocol import Addressed as Addressed
 from aisexec_guard.protocol import Busy as Busy
 from aisexec_guard.protocol import Clean as Clean

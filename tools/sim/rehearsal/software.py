@@ -8,11 +8,10 @@ from math import inf
 from typing import Final, Protocol
 
 from aisexec.config.types.cluster import Component, Kind
+from aisexec.services.base.programs import RESIDENT, URL_CHECKER
 from aisexec.services.failover.amf.drivers.ocf import NOT_RUNNING
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION
 from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON, UNFENCING
-from aisexec_guard.check_protocol import RESIDENT
-from aisexec_guard.protocol import URL_CHECKER
 from aisexec_tools.sim.cluster.fence_devices import FAILED, Action
 from aisexec_tools.sim.cluster.node import Node
 from aisexec_tools.sim.cluster.software import Software, fence_command
