@@ -21,6 +21,7 @@ SOURCES: Final = [
     if path.suffix in (".py", ".pyx", ".pxd", ".c", ".h", ".txt", ".example")
 ]
 
+OLDER_RELEASES: Final = ROOT / "docs/reference/older-releases.md"
 TEST_PAGES: Final = sorted((ROOT / "tests").rglob("*.md"))
 
 LINK: Final = re.compile(r"\]\(([^)\s]+)\)")
@@ -64,14 +65,20 @@ def test_index_links_to_every_page() -> None:
     assert set(PAGES) - linked == {index, ROOT / "README.md"}
 
 
-def test_only_the_upgrade_page_names_releases() -> None:
-    older = re.findall(r"^\| (\d+\.\d+\.\d+) \|", (ROOT / "CHANGES.md").read_text(), re.M)
+def test_only_the_pages_on_upgrades_name_releases() -> None:
+    older = re.findall(r"^\| (\d+\.\d+\.\d+) \|", OLDER_RELEASES.read_text(), re.M)
     releases = "|".join(map(re.escape, {VERSION, *older}))
     # A version of other software follows that software's name.
     release = re.compile(rf"(?<![\w.])(?<!corosync )(?<!OpenAIS )({releases})(?!\.?\d)")
     pages = [*PAGES, *(ROOT / "docs" / "man").iterdir()]
     naming = {page.name for page in pages if release.search(page.read_text())}
-    assert naming == {"upgrading.md"}
+    assert naming == {"upgrading.md", OLDER_RELEASES.name}
+
+
+def test_no_guide_for_programmers_leaves_a_fact_to_the_history() -> None:
+    history = re.compile(rf"\]\([^)]*(CHANGES\.md|changelog\.md|{OLDER_RELEASES.name})")
+    guides = (page for page in PAGES if page.parent.name == "programming")
+    assert [page.name for page in guides if history.search(page.read_text())] == []
 
 
 @pytest.mark.parametrize("folder", ["operating", "programming", "reference"])

@@ -20,18 +20,19 @@ CHANGES = (ROOT / "CHANGES.md").read_text()
 
 
 def test_the_only_entry_is_this_version() -> None:
-    assert re.findall(r"^## (\S+) ", CHANGES, re.MULTILINE) == [VERSION, "Older"]
+    assert re.findall(r"^## (\S+) ", CHANGES, re.MULTILINE) == [VERSION]
 
 
-def test_the_entry_says_first_what_users_must_do():
+def test_the_entry_says_what_the_release_brings_and_then_what_users_must_do():
     entry = CHANGES.split("\n## ")[1]
-    assert re.match(r".*\n\n### What to do\n", entry)
+    assert re.match(r".*\n\n(\w.*\n)(.+\n)*\n### What to do\n", entry)
     headings = re.findall(r"^### (.*)", entry, re.MULTILINE)
     assert headings == sorted(headings, key=["What to do", "New", "Fixed"].index)
 
 
 def test_older_releases_name_their_commits():
-    commits = dict(re.findall(r"^\| (\S+) \| `(\w+)` \|$", CHANGES, re.MULTILINE))
+    page = (ROOT / "docs/reference/older-releases.md").read_text()
+    commits = dict(re.findall(r"^\| (\S+) \| `(\w+)` \|$", page, re.MULTILINE))
     numbers = [tuple(map(int, release.split("."))) for release in (*commits, VERSION)]
     assert numbers == sorted(numbers)
     assert recorded()[0] in (VERSION, [*commits][-1])

@@ -15,7 +15,7 @@ REMOVED = re.compile(rb"aisexec\\?-(amf|lck|msg|state|rehearse|kv)\b")
 SHIPPED = ("aisexec", "debian", "docs", "etc", "guard", "ipc", "libais", "rpm", "tools")
 BUILT = re.compile(r"__pycache__|\.so\b|/_\w+\.c$|/debian/changelog$")
 
-CHANGES = (ROOT / "CHANGES.md").read_text()
+PAGE = "docs/reference/older-releases.md"
 LOCKED = "service job {\n    run = /usr/sbin/aisexec-lck run job -- report --password=secret\n}\n"
 
 
@@ -24,11 +24,12 @@ def test_no_message_unit_playbook_or_page_names_a_removed_command():
     paths += (ROOT / name for name in ("README.md", "CONTRIBUTING.md", "Makefile", "setup.cfg"))
     sources = (path for path in paths if path.is_file() and not BUILT.search(str(path.relative_to(ROOT))))
     naming = {str(path.relative_to(ROOT)) for path in sources if REMOVED.search(path.read_bytes())}
-    assert naming == {"ipc/cron_record.py"}, "that is the name of a checkpoint, which nodes must agree on"
+    # cron_record.py has the name of a checkpoint, which nodes must agree on.
+    assert naming == {PAGE, "ipc/cron_record.py"}
 
 
 def test_table_shows_yes_for_each_replacement_that_asks():
-    rows = re.findall(r"^\| `aisexec-.* \| (.*) \|$", CHANGES, re.M)
+    rows = re.findall(r"^\| `aisexec-.* \| (.*) \|$", (ROOT / PAGE).read_text(), re.M)
     spans = [span.split() for row in rows for span in re.findall("`([^`]+)`", row) if span != "--yes"]
     asking = {
         context.info_name
