@@ -139,7 +139,7 @@ def test_durable_checkpoint_without_retention_is_logged(cluster):
 
 
 def test_command_of_the_manual_repairs_the_retention(cluster):
-    _, *arguments = shlex.split(Page("../CHANGES", site=None).command("python3 -c"))
+    _, *arguments = shlex.split(Page("reference/older-releases", site=None).command("python3 -c"))
     as_in_1_7_0 = ckpt.Attributes(max_sections=4, retention_duration=0)
     with connect(cluster[1]) as handle:
         with handle.open("sessions", as_in_1_7_0, durable=True) as sessions:

@@ -129,7 +129,7 @@ def test_power_loss_in_a_bulk_load_fails_over(cluster):
 
 def test_lag_above_the_default_limit_is_reported_until_the_limit_is_raised(cluster):
     primary = cluster.primary
-    page = (ROOT / "CHANGES.md").read_text()
+    page = (ROOT / "docs/reference/older-releases.md").read_text()
     (raise_limit,) = re.findall(r"`patronictl (edit-config --set maximum_lag_on_failover=\d+)`", page)
     patronictl(cluster, "edit-config --set maximum_lag_on_failover=null --force")
     try:

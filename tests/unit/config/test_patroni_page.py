@@ -59,7 +59,7 @@ def test_timeout_of_the_board_leaves_it_time_to_answer():
     assert number(r" timeout: (\d+)s") > BOARD_OFF + BOARD_QUERY
 
 
-@pytest.mark.parametrize("page", ["docs/operating/patroni.md", "CHANGES.md"])
+@pytest.mark.parametrize("page", ["docs/operating/patroni.md", "docs/reference/older-releases.md"])
 def test_only_versions_that_bear_idle_connections_are_allowed(page):
     assert "Patroni 4.0.7, 4.1.0, or 4.1.6 or later" in (ROOT / page).read_text()
 
