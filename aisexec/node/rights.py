@@ -36,7 +36,7 @@ LOOK: Final[Mapping[str, frozenset[int] | None]] = {
     "amf": frozenset(
         {
             AmfRequest.LIST, AmfRequest.HISTORY, AmfRequest.EVENTS, AmfRequest.WHY, AmfRequest.WHAT_IF,
-            AmfRequest.HEALTH, AmfRequest.PLAN,
+            AmfRequest.HEALTH, AmfRequest.PLAN, AmfRequest.TRACK_ACTIVE,
         }
     ),
     "cfg": frozenset(

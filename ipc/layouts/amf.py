@@ -17,7 +17,7 @@ from typing import Annotated, Final
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import I32, I64, U16, U32, U64, Buffer, Chars, Layout, Nested
 from aisexec_ipc.layouts.calls import BadMessageError, Call, payload
-from aisexec_ipc.layouts.headers import WideI32
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, WideI32
 from aisexec_ipc.layouts.sa import SA_NAME, SaName
 from aisexec_ipc.structure import NamedTuple
 
@@ -63,6 +63,7 @@ class AmfRequest(IntEnum):
     HEALTH = 26
     EVENTS = 27
     PLAN = 28
+    TRACK_ACTIVE = 29
 
 
 class AmfNotice(IntEnum):
@@ -77,6 +78,13 @@ class AmfNotice(IntEnum):
     PROXIED_CLEANUP = 6
     READINESS_SET = 7
     """Sent only to programs that use API version A.01.01."""
+    ACTIVE = 8
+    """Follows TRACK_ACTIVE, as an AmfTextResponse with a JSON array of four values.
+
+    They are: whether all services are listed; true, false or null (removed) by the name of each changed
+    service; the end of the lease on the machine's monotonic clock, or 0 if unknown; and whether services
+    keep running without the daemon.
+    """
 
 
 class HaState(IntEnum):
@@ -581,6 +589,7 @@ CALLS = MappingProxyType(
         AmfRequest.HEALTH: Call(AMF_LIST_REQUEST),
         AmfRequest.EVENTS: Call(AMF_LIST_REQUEST),
         AmfRequest.PLAN: Call(AMF_LIST_REQUEST),
+        AmfRequest.TRACK_ACTIVE: Call(REQUEST_HEADER),
         AmfRequest.WHY: Call(AMF_ENTITY_REQUEST),
         AmfRequest.WHAT_IF: Call(AMF_WHAT_IF_REQUEST),
         AmfRequest.ADMIN: Call(AMF_ENTITY_REQUEST),

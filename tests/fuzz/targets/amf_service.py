@@ -126,6 +126,7 @@ def _requests() -> list[bytes]:
         _pack(amf.AMF_LIST_REQUEST, AmfRequest.HISTORY, 0, pack_name(b"web")),
         _pack(amf.AMF_LIST_REQUEST, AmfRequest.EVENTS, 0, pack_name(b"web")),
         _pack(amf.AMF_LIST_REQUEST, AmfRequest.PLAN, 0, pack_name(b"web")),
+        _pack(amf.REQUEST_HEADER, AmfRequest.TRACK_ACTIVE),
         _pack(amf.AMF_ENTITY_REQUEST, AmfRequest.WHY, 0, pack_name(b"web"), none),
         _pack(amf.AMF_ENTITY_REQUEST, AmfRequest.ADMIN, Operation.SI_SWAP, pack_name(b"web"), none),
         _pack(amf.AMF_WHAT_IF_REQUEST, AmfRequest.WHAT_IF, 0, 0),

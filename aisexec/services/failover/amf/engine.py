@@ -30,6 +30,7 @@ from aisexec.services.failover.amf.admin.commands import Commands
 from aisexec.services.failover.amf.admin.dlm_fencing import DlmFencing
 from aisexec.services.failover.amf.admin.notifications import Notifications
 from aisexec.services.failover.amf.admin.outages import Outages
+from aisexec.services.failover.amf.api.active_services import ActiveServices
 from aisexec.services.failover.amf.api.attribute_requests import AttributeRequests
 from aisexec.services.failover.amf.api.requests import Requests
 from aisexec.services.failover.amf.api.tracking import Tracking
@@ -193,6 +194,7 @@ class Amf(Service):
             moves,
         )  # fmt: skip
         self._notifications = Notifications(context, publisher, history)
+        self._active = ActiveServices(status, local, takeover, self._supervisor)
         self._outages = Outages(context, status, self.health.state_times)
 
         self._router = Router(
@@ -281,6 +283,7 @@ class Amf(Service):
         self._takeover.release()
         self._moves.update()
         self.checksums.update()
+        self._active.update(None if has_new_mode else changed_units)
         if has_new_mode:
             self.on_units_changed(None)
 
@@ -289,6 +292,7 @@ class Amf(Service):
     def requests(self) -> Mapping[int, Request]:
         handlers = {**self.commands.handlers(), **self._requests.handlers()}
         handlers[AmfRequest.ATTRIBUTE] = self._attributes.on_request
+        handlers[AmfRequest.TRACK_ACTIVE] = self._active.on_request
         find_client = self._clients.__getitem__
         bound = {
             number: with_client_state(self.context, find_client, handler)
@@ -301,13 +305,16 @@ class Amf(Service):
 
     def on_access_withdrawn(self, client: Client, allowed: Set[int]) -> None:
         """Keep a component connected, because it would otherwise count as failed."""
+        is_tracking = self._requests.is_tracking(client) or client.id in self._active.clients
         if self._requests.is_component(client):
+            self._active.clients.discard(client.id)
             self._requests.stop_tracking(client)
-        elif self._requests.is_tracking(client) or self.commands.is_waiting(client.id):
+        elif is_tracking or self.commands.is_waiting(client.id):
             super().on_access_withdrawn(client, allowed)
 
     def on_disconnected(self, client: Client) -> None:
         del self._clients[client.id]
+        self._active.clients.discard(client.id)
         self._requests.on_disconnected(client)
         self._attributes.on_disconnected(client)
         self.commands.on_disconnected(client.id)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 from typing import Final
 
 from aisexec.services.base.lease import RENEWAL, Lease
@@ -132,6 +133,11 @@ class ServiceLease:
         only with a lease, which it gets before the first service starts.
         """
         return not (self._readoption.is_pending or self._takeover.has_watchdog)
+
+    @property
+    def guard_lease_end(self) -> float:
+        """The end of the last lease that this daemon has given the guard, or 0 if it has given none."""
+        return inf if self.is_unlimited else self._guard_lease_end
 
     @property
     def has_lapsed(self) -> bool:
