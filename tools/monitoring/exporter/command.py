@@ -16,10 +16,11 @@ from prometheus_client.exposition import choose_encoder
 
 from aisexec_tools.corosync import console
 from aisexec_tools.corosync.quorumtool import package_version
+from aisexec_tools.monitoring.exporter.active import Active
 from aisexec_tools.monitoring.exporter.history import FILE, History, read
 from aisexec_tools.monitoring.exporter.page import Page
 from aisexec_tools.monitoring.exporter.report import WHEN, as_json, as_text, moment
-from aisexec_tools.monitoring.exporter.server import METRICS, Answer, Request, Route, Server
+from aisexec_tools.monitoring.exporter.server import ACTIVE, METRICS, Answer, Request, Route, Server
 from aisexec_tools.monitoring.exporter.watcher import Watcher
 
 PROGRAM: Final = "aisexec-exporter"
@@ -29,7 +30,7 @@ STATE_DIR: Final = "/var/lib/corosync"
 
 EXPOSED: Final = """\
 {url} has no authentication: anyone who can reach it sees node, client and lock names and the failure\
- history. Use a firewall to admit only Prometheus and your administrators{more}."""
+ history. Use a firewall to admit only Prometheus, load balancers and your administrators{more}."""
 OPEN: Final = ". Traffic is not encrypted; use --certificate and --key for TLS"
 
 
@@ -115,7 +116,7 @@ def serve(options: argparse.Namespace) -> int:
             f"{PROGRAM}: cannot write the event history: {error}; see --state-dir"
         ) from None
     page = Page(watcher)
-    routes |= {"/": page.page, "/live": page.live, METRICS: _metrics(watcher)}
+    routes |= {"/": page.page, "/live": page.live, METRICS: _metrics(watcher), ACTIVE: Active().answer}
     watcher.start()
     print(f"{PROGRAM}: {server.url}", flush=True)
     if not server.is_loopback:

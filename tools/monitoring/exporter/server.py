@@ -1,4 +1,4 @@
-"""The exporter's HTTP server. It serves only GET and HEAD, with one thread per connection."""
+"""The exporter's HTTP server. It serves only GET, HEAD and OPTIONS, with one thread per connection."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from functools import cached_property
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Final, NamedTuple
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 CONNECTIONS_MAX: Final = 100
 """Maximum number of simultaneous connections. Further ones are closed immediately."""
@@ -22,6 +22,7 @@ TIMEOUT: Final = 15.0
 
 
 METRICS: Final = "/metrics"
+ACTIVE: Final = "/active/"
 
 
 class Answer(NamedTuple):
@@ -36,7 +37,8 @@ class Answer(NamedTuple):
 class Request(NamedTuple):
     """The parts of an HTTP request that a route can use."""
 
-    query: str
+    name: str
+    """What follows ACTIVE in the path."""
     accept: str
 
 
@@ -124,14 +126,18 @@ class Handler(BaseHTTPRequestHandler):
         """Answer like GET without a body. Proxies and health checks use HEAD."""
         self.do_GET()
 
+    def do_OPTIONS(self) -> None:
+        """Answer like GET. HAProxy's checks use OPTIONS by default."""
+        self.do_GET()
+
     def do_GET(self) -> None:
         """Check the host name and call the route for the path."""
-        path, _, query = self.path.partition("?")
+        whole = self.path.partition("?")[0]
+        path = ACTIVE if whole.startswith(ACTIVE) else whole
         answer = self.server.routes.get(path)
         if answer is None:
-            self._send(
-                Answer(b"Not found. The available paths are / and /metrics.\n", status=HTTPStatus.NOT_FOUND)
-            )
+            text = b"Not found. The available paths are /, /metrics and /active/SERVICE.\n"
+            self._send(Answer(text, status=HTTPStatus.NOT_FOUND))
         elif not self._has_known_host(path):
             text = (
                 b"Unknown host name, refused to prevent DNS rebinding. Use localhost or an IP address,\nor"
@@ -139,12 +145,12 @@ class Handler(BaseHTTPRequestHandler):
             )
             self._send(Answer(text, status=HTTPStatus.FORBIDDEN))
         else:
-            self._send(answer(Request(query, self.headers.get("Accept", ""))))
+            self._send(answer(Request(unquote(whole.removeprefix(path)), self.headers.get("Accept", ""))))
 
     def _has_known_host(self, path: str) -> bool:
         """Return True if the Host header is acceptable. This check prevents DNS rebinding attacks."""
-        if path == METRICS and not self.server.is_loopback:
-            return True  # Prometheus may use any name that resolves to this machine
+        if path in (METRICS, ACTIVE) and not self.server.is_loopback:
+            return True  # Prometheus and load balancers may use any name
         try:
             host = (urlsplit(f"//{self.headers.get('Host', 'localhost')}").hostname or "").rstrip(".")
         except ValueError:
