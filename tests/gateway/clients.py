@@ -39,11 +39,16 @@ class JsonClient:
     def close(self):
         self._connection.close()
 
-    def request(self, verb, path, body=None, headers=None):
-        """Return the HTTP status and the decoded body."""
+    def text(self, verb, path, body=None, headers=None):
+        """Return the HTTP status and the body."""
         self._connection.request(verb, path, body, headers or {})
         response = self._connection.getresponse()
-        return response.status, json.loads(response.read())
+        return response.status, response.read().decode()
+
+    def request(self, verb, path, body=None, headers=None):
+        """Return the HTTP status and the decoded body."""
+        status, text = self.text(verb, path, body, headers)
+        return status, json.loads(text)
 
     def call(self, path, request):
         """Return the answer, or for an error its `code`, `message` and `http` status."""

@@ -39,6 +39,7 @@ def test_alarm_lasts_until_space_is_freed_and_maintenance_succeeds(node, tmp_pat
         assert "alarm:NOSPACE" in etcdctl("endpoint", "status")
         assert client.request("GET", "/health") == (503, {"health": "false", "reason": "ALARM NOSPACE"})
         assert client.request("GET", "/health?serializable=true&exclude=NOSPACE") == (200, {"health": "true"})
+        assert client.text("GET", "/readyz") == client.text("GET", "/livez") == (200, "ok\n")
         etcdctl("lease", "revoke", lease)
         assert etcdctl("alarm", "list") == []
         assert "errors" not in client.call("maintenance/status", {})

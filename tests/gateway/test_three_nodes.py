@@ -117,6 +117,11 @@ def test_watch_resumes_on_another_node_after_loss_of_quorum(cluster, gateways):
     wait_until(lambda: minority.call("kv/range", KEY).get("message") == NO_LEADER, TIMEOUT, "no leader")
     assert minority.call("kv/put", KEY) == {"code": 14, "message": NO_LEADER, "http": 503}
     assert minority.request("GET", "/health")[0] == 503
+    failed = f"[-]linearizable_read failed: {NO_LEADER}\n"
+    assert minority.text("GET", "/readyz/linearizable_read") == (503, f"{failed}\n")
+    assert minority.text("GET", "/readyz")[0] == 503
+    for path in ("/livez", "/readyz?exclude=linearizable_read"):
+        assert minority.text("GET", path) == (200, "ok\n")
     assert connection.sock is sock, "the connection of an ended watch takes further calls"
 
     for (kind, answers, message), before in zip(watches, seen, strict=True):

@@ -22,6 +22,7 @@ from aisexec_tools.gateway.long_answers import framed, json_plan, packed_bytes
 from aisexec_tools.gateway.maintenance import ETCD_VERSION
 from aisexec_tools.gateway.messages import Fields
 from aisexec_tools.gateway.peer import SEND_BYTES, Peer
+from aisexec_tools.gateway.probes import PROBE_PATHS, probe
 from aisexec_tools.gateway.unsent import Unsent
 
 _HTTP_STATUS: Final = {
@@ -55,6 +56,13 @@ def _response(status: HTTPStatus, body: bytes, *, is_last: bool) -> bytes:
 def _error_response(status: Status, *, is_last: bool) -> bytes:
     body = dumps({"error": status.text, "message": status.text, "code": int(status.code)})
     return _response(_HTTP_STATUS[status.code], body.encode(), is_last=is_last)
+
+
+def _probe_response(head: Head, status: HTTPStatus, text: str) -> bytes:
+    start = f"HTTP/1.1 {status.value} {status.phrase}\r\nContent-Length: {len(text)}\r\n"
+    start += "Content-Type: text/plain; charset=utf-8\r\nX-Content-Type-Options: nosniff\r\n"
+    start += "Allow: GET\r\n" * (status is HTTPStatus.METHOD_NOT_ALLOWED)
+    return start.encode() + _CLOSE * head.is_last + b"\r\n" + text.encode() * (head.verb != b"HEAD")
 
 
 def _chunk(data: bytes) -> bytes:
@@ -231,6 +239,9 @@ def _serve_request(peer: Peer, reader: Reader) -> bool:
         return JsonCall(peer, head, api.BY_JSON_PATH[head.path]).run(body)
     if (head.verb, head.path) == (b"GET", b"/health"):
         return JsonCall(peer, head, api.ALARM).run(b"")
+    if head.path.startswith(PROBE_PATHS):
+        peer.send(_probe_response(head, *probe(peer.store, head)))
+        return not head.is_last
     if (head.verb, head.path) != (b"GET", b"/version"):
         raise CallError(unserved(head.path))
     versions = dumps({"etcdserver": ETCD_VERSION, "etcdcluster": api.CLUSTER_VERSION})
