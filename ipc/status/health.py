@@ -21,6 +21,9 @@ from aisexec_ipc.status.durable import CATCHING_UP, describe_wait
 READ_ATTEMPTS_MAX: Final = 5
 """How often a client starts to read the pages before it gives up on a cluster that keeps changing."""
 
+ADDRESSES_MAX: Final = 16
+"""The most virtual IPs in the record of a service. A page of records must fit into one response."""
+
 LOCKS_WAIT: Final = "locks wait"
 """The summary of a `Problem` that keeps free locks from being granted."""
 
@@ -200,6 +203,8 @@ class ServiceHealth(_Advised):
     """By node name, the seconds by which what a replica has `received` and `applied` is behind."""
     degraded_as_planned: bool = field(default=False, kw_only=True)
     """True if it is degraded only because it lacks the nodes that are `off_as_planned`."""
+    addresses: tuple[str, ...] = field(default=(), kw_only=True)
+    """Its first ADDRESSES_MAX virtual IPs, whether or not it runs."""
 
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Self:
@@ -209,6 +214,7 @@ class ServiceHealth(_Advised):
         actions = tuple(RunningAction(*(action[key] for key in keys)) for action in data.get("actions", ()))
         state = Health(data["state"])
         lists = {"active": active, "standby": standby, "slow_stops": tuple(data.get("slow_stops", ()))}
+        lists["addresses"] = tuple(data.get("addresses", ()))
         return cls(**_fields(cls, data, state=state, actions=actions, **lists))
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import cache
 from typing import Final
 
-from aisexec.config.types.cluster import Group, Instance
+from aisexec.config.types.cluster import Cluster, Group, Instance, Kind
 from aisexec.config.types.options import DEFAULT_PORT
 from aisexec.services.base.service import Context
 from aisexec.services.configuration.definitions.warning import WARNING_KEY
@@ -44,9 +44,23 @@ from aisexec.services.notices.stalled_sync import describe_sync_wait, smaller_pa
 from aisexec_ipc.state_keys import CATCHING_UP_KEY, DISK_KEY
 from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, act
 from aisexec_ipc.status.durable import CATCHING_UP, SECOND_DISK
-from aisexec_ipc.status.health import ClusterHealth, DurableHealth, Health, Release, durable_health
+from aisexec_ipc.status.health import (
+    ADDRESSES_MAX,
+    ClusterHealth,
+    DurableHealth,
+    Health,
+    Release,
+    durable_health,
+)
 
 WARNING_KEYS: Final = (WARNING_KEY, POLICY_WARNING_KEY)
+
+
+def _addresses(cluster: Cluster, instance: Instance) -> tuple[str, ...]:
+    """Return a service's virtual IPs, which are the same on all its nodes."""
+    units = cluster.groups[instance.group].units[:1]
+    steps = (step for unit in units for step in cluster.units[unit].components if step.kind is Kind.ADDRESS)
+    return tuple(step.address for step in steps if step.instance in ("", instance.label))[:ADDRESSES_MAX]
 
 
 class Observer:
@@ -94,7 +108,11 @@ class Observer:
         stalls = tuple(stall_notices(view))
         disks = disk_problems(self._disks.faults, view.names)
         services = tuple(
-            replace(self.state_times.health(view, instance), attributes=attributes.of(instance))
+            replace(
+                self.state_times.health(view, instance),
+                attributes=attributes.of(instance),
+                addresses=_addresses(view.table.cluster, instance),
+            )
             for instance in instances
         )
         groups = (view.table.cluster.groups[instance.group] for instance in instances)
