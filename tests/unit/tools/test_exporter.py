@@ -28,7 +28,7 @@ from aisexec.services.registry import SERVICES
 from aisexec_ipc.status.health import Notice, NoticeKind
 from aisexec_tools.common.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
 from aisexec_tools.monitoring.exporter import command as exporter
-from aisexec_tools.monitoring.exporter import document
+from aisexec_tools.monitoring.exporter import document, page_data
 from aisexec_tools.monitoring.exporter.history import History
 from aisexec_tools.monitoring.exporter.metrics import FACTS, OTHERS, PROGRAMS_MAX, of_reading
 from aisexec_tools.monitoring.exporter.report import moment
@@ -159,6 +159,20 @@ def test_page_data_is_marked_stale_without_a_current_reading(tmp_path: Path) -> 
     watcher._take(timeline)
     assert new_page()["stale"] == "the daemon is not running on this node"
     assert new_page()["health"] == page["health"]
+
+
+def test_page_shows_virtual_ips_and_each_node_and_program_once() -> None:
+    clients = tuple(Client(service, 7, "exporter", requests=2) for service in ("cmap", "amf", "quorum"))
+    web = replace(HEALTH.services[0], addresses=("192.0.2.10/24",))
+    now = replace(reading(ONE, TWO, clients=clients), counters=dict.fromkeys(COUNTERS, 0))
+    now, timeline = replace(now, health=replace(HEALTH, services=(web,))), Timeline()
+    timeline.take(now)
+    health = json.loads(page_data.of_health(now))
+    assert health["services"][0]["place"] == "192.0.2.10/24 · active on one · standby on three"
+    assert [node["place"] for node in health["nodes"]] == ["this node · id 1 · 10.0.0.1", "id 2 · 10.0.0.2"]
+    tables = {one["title"]: one["rows"] for one in json.loads(page_data.of_cluster(timeline, now))["tables"]}
+    assert tables.pop("programs") == [["exporter", "7", "amf, cmap, quorum", "0", "6", "0", "0", "0"]]
+    assert tables == {"links": []}
 
 
 def test_histograms_always_have_the_same_buckets() -> None:

@@ -8,10 +8,10 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final
 
-from aisexec_tools.common.health import NodeHealth, ServiceHealth
+from aisexec_tools.common.health import NodeHealth, ServiceHealth, abbreviate
 from aisexec_tools.monitoring.top import text as top_text
 from aisexec_tools.monitoring.top.kinds import Kind
-from aisexec_tools.monitoring.top.state import Reading
+from aisexec_tools.monitoring.top.state import Client, Reading
 from aisexec_tools.monitoring.top.text import printable
 from aisexec_tools.monitoring.top.timeline import CRITICAL, Event, Timeline, collapse_repeats, trim_events
 
@@ -30,7 +30,7 @@ def of_health(reading: Reading) -> str:
             "notes": top_text.notes(reading),
             "counts": top_text.counts(health),
             "services": [_entry(each, _place(each)) for each in top_text.worst_first(health)],
-            "nodes": [_entry(each, "this node" if each.name == health.here else "") for each in health.nodes],
+            "nodes": [_entry(each, _identity(each, reading)) for each in health.nodes],
         }
     )
 
@@ -49,11 +49,19 @@ def _entry(entry: ServiceHealth | NodeHealth, place: str) -> dict[str, object]:
 
 def _place(service: ServiceHealth) -> str:
     roles = (("active", service.active), ("standby", service.standby))
-    return " · ".join(f"{role} on {', '.join(nodes)}" for role, nodes in roles if nodes)
+    places = [f"{role} on {', '.join(nodes)}" for role, nodes in roles if nodes]
+    return " · ".join(filter(None, (abbreviate(service.addresses), *places)))
+
+
+def _identity(node: NodeHealth, reading: Reading) -> str:
+    parts = ["this node"] * (node.name == reading.health.here) + [f"id {node.nodeid}"]
+    for known in (each for each in reading.nodes if each.nodeid == node.nodeid):
+        parts += [", ".join(known.addresses), "" if known.votes in (None, 1) else f"{known.votes} votes"]
+    return " · ".join(filter(None, parts))
 
 
 def of_cluster(timeline: Timeline, reading: Reading) -> str:
-    """Return the membership, the links, the clients and the token statistics as JSON."""
+    """Return the ring, the links, the clients and the token statistics as JSON."""
     facts = top_text.traffic_facts(reading, timeline.rates())
     return json.dumps(
         {
@@ -87,9 +95,22 @@ def _ring(reading: Reading) -> dict[str, object]:
 
 def _tables(timeline: Timeline, reading: Reading) -> Iterable[top_text.Table]:
     yield from top_text.more_tables(reading)
-    yield top_text.Table("membership", top_text.NODE_COLUMNS, top_text.node_rows(timeline))
     yield top_text.Table("links", top_text.LINK_COLUMNS, top_text.link_rows(timeline))
-    yield top_text.Table("programs", top_text.CLIENT_COLUMNS, top_text.client_rows(timeline, PROGRAMS_MAX))
+    yield top_text.Table("programs", top_text.CLIENT_COLUMNS, _program_rows(timeline))
+
+
+def _program_rows(timeline: Timeline) -> list[tuple[str, ...]]:
+    """Return one row for each of the busiest processes, with the sums over the services that it uses."""
+    by_pid: dict[int, list[tuple[Client, float]]] = {}
+    for client, rate in timeline.busiest():
+        by_pid.setdefault(client.pid, []).append((client, rate))
+    rows = []
+    for pid, used in sorted(by_pid.items(), key=lambda item: -sum(rate for _, rate in item[1])):
+        counts = ((rate, one.requests, one.events, one.queued, one.refused) for one, rate in used)
+        sums = (f"{sum(column):.0f}" for column in zip(*counts, strict=True))
+        services = ", ".join(sorted(one.service for one, _ in used))
+        rows.append((printable(used[0][0].program), str(pid), services, *sums))
+    return rows[:PROGRAMS_MAX]
 
 
 PROGRAMS_MAX: Final = 20
