@@ -79,11 +79,8 @@ class AmfNotice(IntEnum):
     READINESS_SET = 7
     """Sent only to programs that use API version A.01.01."""
     ACTIVE = 8
-    """Follows TRACK_ACTIVE, as an AmfTextResponse with a JSON array of four values.
-
-    They are: whether all services are listed; true, false or null (removed) by the name of each changed
-    service; the end of the lease on the machine's monotonic clock, or 0 if unknown; and whether services
-    keep running without the daemon.
+    """An AmfTextResponse for TRACK_ACTIVE.  Its JSON array says whether it lists all services, whether each
+    is active, when the lease ends (monotonic; 0 if unknown), and whether services outlive the daemon.
     """
 
 

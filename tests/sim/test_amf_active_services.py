@@ -160,5 +160,5 @@ def test_reload_adds_and_removes_names():
     balancer = Balancer(PLAIN)
     balancer.cluster.reload(service("web", "run = /bin/web"))
     balancer.cluster.pass_time(5)
-    assert [exporter._services["db"] for exporter in balancer.exporters.values()] == [None] * 3
+    assert [list(exporter._services) for exporter in balancer.exporters.values()] == [["web"]] * 3
     assert balancer.up("web") == balancer.cluster.running("web") != []

@@ -46,8 +46,7 @@ class Active:
         self._thread = threading.Thread(target=self._stay_connected, daemon=True)
         self._has_tried = threading.Event()
         self._subscription: Subscription | None = None
-        self._services: dict[str, bool | None] | None = None
-        """None until a daemon has listed them. A removed service has the value None."""
+        self._services: dict[str, bool] | None = None
         self._lease_end = 0.0
         self._survives_daemon = False
 
@@ -80,7 +79,7 @@ class Active:
                     self._lease_end = 0.0
             return self._subscription is not None
 
-    def _on_notice(self, is_all: bool, changes: dict[str, bool | None], end: float, survives: bool) -> None:
+    def _on_notice(self, is_all: bool, changes: dict[str, bool], end: float, survives: bool) -> None:
         self._services = changes if is_all else (self._services or {}) | changes
         if end:  # a restarted daemon does not know the lease that its predecessor gave the guard
             self._lease_end, self._survives_daemon = end + _CLOCK_OFFSET, survives

@@ -7,7 +7,7 @@ So the notice is sent in the step that withdraws an assignment, before another n
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Final
 
 from aisexec.services.base.service import Client
@@ -33,7 +33,7 @@ class ActiveServices:
         self._context = local.host.context
         self._status, self._local, self._takeover, self._supervisor = status, local, takeover, supervisor
         self.clients: set[int] = set()
-        self._sent: dict[str, bool | None] = {}
+        self._sent: dict[str, bool] | None = None
         self._sent_lease: object = None
         self._timer: Alarm | None = None
 
@@ -41,7 +41,7 @@ class ActiveServices:
         """Subscribe a client. Its first notice lists all services."""
         self._context.respond(client.id, pack_text(AmfRequest.TRACK_ACTIVE, CsError.OK))
         self.clients.add(client.id)
-        self._sent_lease = None
+        self._sent = None
         self._review()
 
     def _review(self) -> None:
@@ -55,32 +55,27 @@ class ActiveServices:
         if not (self.clients and self._status.is_guard_ready):
             return
         cluster, runners = self._status.table.cluster, self._local.runners
-        is_first = self._sent_lease is None
-        found: dict[str, bool | None] = {}
-        if units is None or is_first:
-            found = dict.fromkeys(self._sent)
-            found |= {one.label: False for kind in (cluster.groups, cluster.instances) for one in kind}
-            units = runners
-        found.update(state for number in units if number in runners for state in self._states(number))
-        changes = {name: state for name, state in found.items() if is_first or self._sent.get(name) != state}
+        is_all = units is None or self._sent is None
+        found = {one.label: False for one in (*cluster.groups, *cluster.instances)} if is_all else {}
+        for number in runners if is_all else filter(runners.__contains__, units or ()):
+            found |= self._states(number)
+        has_news = found != self._sent if is_all else not found.items() <= (self._sent or {}).items()
         end, offset = self._supervisor.service_lease.guard_lease_end, self._context.machine.clock_offset or 0
         lease = end and end - offset, self._takeover.services_survive_daemon
-        if changes or lease != self._sent_lease:
-            self._sent_lease = lease
-            self._sent |= changes
-            for name in (name for name, state in changes.items() if state is None):
-                del self._sent[name]
-            notice = pack_document(AmfNotice.ACTIVE, json.dumps([is_first, changes, *lease]).encode())
+        if has_news or lease != self._sent_lease:
+            self._sent, self._sent_lease = found if is_all else (self._sent or {}) | found, lease
+            text = json.dumps([is_all and has_news, found if has_news else {}, *lease])
             for client in sorted(self.clients):
-                self._context.event_at_once(client, notice)
+                self._context.event_at_once(client, pack_document(AmfNotice.ACTIVE, text.encode()))
 
-    def _states(self, number: int) -> Iterator[tuple[str, bool]]:
-        """Yield whether a local unit's service, and each of its numbered copies, is active here."""
+    def _states(self, number: int) -> dict[str, bool]:
+        """Return whether a local unit's service, and each of its numbered copies, is active here."""
         table, unit = self._status.table, self._local.runners[number].unit
-        claim, instances = unit.claim, unit.group.instances
-        works = claim is not None and not (claim.standby or failure_of(unit) or interruption_of(unit))
-        here = {one: works and number in table.actives(one) for one in instances}
-        # Until a restarted daemon has adopted its services, only the guard knows about them.
-        is_adopting = works and self._supervisor.readoption.is_pending
-        yield from ((table.cluster.instances[one].label, is_active) for one, is_active in here.items())
-        yield unit.group.label, is_adopting or any(here.values())
+        labels = {one: table.cluster.instances[one].label for one in unit.group.instances}
+        if (claim := unit.claim) is None or claim.standby or failure_of(unit) or interruption_of(unit):
+            active = set()
+        elif self._supervisor.readoption.is_pending:  # only the guard knows what a restarted daemon runs
+            active = {"", *(step.instance for step in unit.components if step.name in unit.running)}
+        else:
+            active = {label for one, label in labels.items() if number in table.actives(one)}
+        return {label: label in active for label in labels.values()} | {unit.group.label: bool(active)}
