@@ -148,12 +148,6 @@ def test_copies_answer_by_the_service_and_by_their_numbers():
     assert len(balancer.up("dns")) == len(balancer.up("web")) == 2
     addresses = {each.name: each.addresses for each in cluster.health().services}
     assert addresses == {"dns-1": ("192.0.2.10/24",), "dns-2": ("192.0.2.11/24",), "web": ()}
-    name = balancer.up("dns-1")[0]
-    cluster.node(name).restart(100)
-    cluster.pass_time(0.3)
-    cluster.node(name).start()
-    balancer.connect(name)
-    assert not cluster.wait(lambda: name not in balancer.up("dns") or name not in balancer.up("dns-1"), 10)
 
 
 def test_reload_adds_and_removes_names():

@@ -17,6 +17,7 @@ from aisexec.services.failover.amf.cluster.supervisor import Supervisor
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.trouble import failure_of, interruption_of
+from aisexec.services.failover.amf.table.state import is_adoptable
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import AmfNotice, AmfRequest, pack_document, pack_text
 
@@ -71,11 +72,11 @@ class ActiveServices:
     def _states(self, number: int) -> dict[str, bool]:
         """Return whether a local unit's service, and each of its numbered copies, is active here."""
         table, unit = self._status.table, self._local.runners[number].unit
-        labels = {one: table.cluster.instances[one].label for one in unit.group.instances}
-        if (claim := unit.claim) is None or claim.standby or failure_of(unit) or interruption_of(unit):
-            active = set()
-        elif self._supervisor.readoption.is_pending:  # only the guard knows what a restarted daemon runs
-            active = {"", *(step.instance for step in unit.components if step.name in unit.running)}
-        else:
-            active = {label for one, label in labels.items() if number in table.actives(one)}
-        return {label: label in active for label in labels.values()} | {unit.group.label: bool(active)}
+        works = unit.claim and not (unit.claim.standby or failure_of(unit) or interruption_of(unit))
+        # Until a restarted daemon has adopted a service, only the guard knows about it.
+        is_adopting = self._supervisor.readoption.is_pending and is_adoptable(unit.group)
+        states = {
+            table.cluster.instances[one].label: bool(works and (is_adopting or number in table.actives(one)))
+            for one in unit.group.instances
+        }
+        return states | {unit.group.label: any(states.values())}
