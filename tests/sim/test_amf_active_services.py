@@ -5,6 +5,7 @@ import json
 import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
+from aisexec.services.failover.amf.api.active_services import REVIEWED_MAX
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RequestHeader
@@ -13,11 +14,11 @@ from tests.harness.failover import NAMES, Failover
 from tests.harness.shared.sim.amf_promotion import DB, promoted
 from tests.harness.shared.sim.configurations import TWO, service
 from tests.harness.simulated import Client
+from tests.harness.tiers import variant
 
 SUBSCRIBE = REQUEST_HEADER.pack(RequestHeader(amf.AmfRequest.TRACK_ACTIVE, REQUEST_HEADER.size))
 PLAIN = service("db", "address = 192.0.2.10/24", "run = /bin/db", "check = /bin/true")
 KINDS = {"plain": PLAIN, "replicas": DB, "aware": service("db", "run = /bin/member", "amf_aware = yes")}
-EACH_KIND = pytest.mark.parametrize("kind", KINDS)
 
 pytestmark = pytest.mark.tier("all")
 
@@ -60,7 +61,7 @@ class Balancer:
         return next(name for name in self.exporters if name not in self.up())
 
 
-@EACH_KIND
+@pytest.mark.parametrize("kind", [variant("plain", tier="ci"), "replicas", "aware"])
 def test_move_withdraws_the_old_node_first(kind):
     balancer = Balancer(KINDS[kind])
     old, new = balancer.up(), balancer.other()
@@ -83,7 +84,7 @@ FAULTS = {
 }
 
 
-@EACH_KIND
+@pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("fault", FAULTS)
 def test_failover_never_has_two_active_nodes(kind, fault):
     balancer = Balancer(KINDS[kind])
@@ -148,6 +149,15 @@ def test_copies_answer_by_the_service_and_by_their_numbers():
     assert len(balancer.up("dns")) == len(balancer.up("web")) == 2
     addresses = {each.name: each.addresses for each in cluster.health().services}
     assert addresses == {"dns-1": ("192.0.2.10/24",), "dns-2": ("192.0.2.11/24",), "web": ()}
+
+
+def test_failure_that_changes_no_assignment_is_found_among_many_services():
+    others = "".join(service(f"web{number}", "run = /bin/web") for number in range(2 * REVIEWED_MAX))
+    balancer = Balancer(others + PLAIN, 1)
+    assert balancer.cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
+    assert balancer.watch(1) == [["alpha"]]
+    balancer.cluster.node("alpha").guard.software.kill("db", "program")
+    assert balancer.watch(1.5) == [["alpha"], []]
 
 
 def test_reload_adds_and_removes_names():

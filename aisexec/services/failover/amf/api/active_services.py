@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from typing import Final
 
 from aisexec.services.base.service import Client
 from aisexec.services.base.timers import Alarm
@@ -21,8 +20,8 @@ from aisexec.services.failover.amf.table.state import is_adoptable
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import AmfNotice, AmfRequest, pack_document, pack_text
 
-REVIEW_INTERVAL: Final = 0.25
-"""Seconds between reviews of all services. They find what changes no assignment, such as a restart."""
+REVIEW_INTERVAL, REVIEWED_MAX = 0.25, 16
+"""The period and the number of units of a review. It finds what changes no assignment, such as a restart."""
 
 
 class ActiveServices:
@@ -34,45 +33,49 @@ class ActiveServices:
         self._context = local.host.context
         self._status, self._local, self._takeover, self._supervisor = status, local, takeover, supervisor
         self.clients: set[int] = set()
-        self._sent: dict[str, bool] | None = None
+        self._sent: dict[str, bool] = {}
         self._sent_lease: object = None
+        self._sent_cluster: object = None
+        self._unreviewed: list[int] = []
         self._timer: Alarm | None = None
 
     def on_request(self, client: Client, message: bytes) -> None:
         """Subscribe a client. Its first notice lists all services."""
         self._context.respond(client.id, pack_text(AmfRequest.TRACK_ACTIVE, CsError.OK))
         self.clients.add(client.id)
-        self._sent = None
+        self._sent_cluster = None
         self._review()
 
     def _review(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
         self._timer = self._context.call_later(REVIEW_INTERVAL, self._review) if self.clients else None
-        self.update(None)
+        units = self._unreviewed or list(self._local.runners)
+        self._unreviewed = units[REVIEWED_MAX:]
+        self.update(units[:REVIEWED_MAX])
 
     def update(self, units: Iterable[int] | None) -> None:
         """Send what has changed about the lease, and about the services of these units, or of all."""
         if not (self.clients and self._status.is_guard_ready):
             return
         cluster, runners = self._status.table.cluster, self._local.runners
-        is_all = units is None or self._sent is None
+        is_all = units is None or cluster is not self._sent_cluster
         found = {one.label: False for one in (*cluster.groups, *cluster.instances)} if is_all else {}
         for number in runners if is_all else filter(runners.__contains__, units or ()):
             found |= self._states(number)
-        has_news = found != self._sent if is_all else not found.items() <= (self._sent or {}).items()
         end, offset = self._supervisor.service_lease.guard_lease_end, self._context.machine.clock_offset or 0
         lease = end and end - offset, self._takeover.services_survive_daemon
-        if has_news or lease != self._sent_lease:
-            self._sent, self._sent_lease = found if is_all else (self._sent or {}) | found, lease
-            text = json.dumps([is_all and has_news, found if has_news else {}, *lease])
+        if is_all or lease != self._sent_lease or not found.items() <= self._sent.items():
+            self._sent = found if is_all else self._sent | found
+            self._sent_lease, self._sent_cluster = lease, cluster
+            notice = pack_document(AmfNotice.ACTIVE, json.dumps([is_all, found, *lease]).encode())
             for client in sorted(self.clients):
-                self._context.event_at_once(client, pack_document(AmfNotice.ACTIVE, text.encode()))
+                self._context.event_at_once(client, notice)
 
     def _states(self, number: int) -> dict[str, bool]:
         """Return whether a local unit's service, and each of its numbered copies, is active here."""
         table, unit = self._status.table, self._local.runners[number].unit
-        works = unit.claim and not (unit.claim.standby or failure_of(unit) or interruption_of(unit))
+        works = (claim := unit.claim) and not (claim.standby or failure_of(unit) or interruption_of(unit))
         # Until a restarted daemon has adopted a service, only the guard knows about it.
         is_adopting = self._supervisor.readoption.is_pending and is_adoptable(unit.group)
         states = {
