@@ -113,7 +113,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
             (node.directory / "amf.conf").write_text(f"service web {{\n {run}\n nodes = node1 node2\n}}\n")
         cluster.start()
         pages = [ROOT / "docs/operating/alerts.md"]
-        (lines,) = (block.text for block in blocks(pages) if block.language == "haproxy")
+        (lines,) = (block.text for block in blocks(pages) if "httpchk" in block.text)
         for nodeid in (1, 2):
             lines = lines.replace(f" 10.0.0.{nodeid}:", f" {cluster[nodeid].host.address}:")
         (tmp_path / "haproxy.cfg").write_text(DEFAULTS + lines)

@@ -10,11 +10,11 @@ from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RequestHeader
 from aisexec_tools.monitoring.exporter.active import Active
+from tests.conftest import variant
 from tests.harness.failover import NAMES, Failover
 from tests.harness.shared.sim.amf_promotion import DB, promoted
 from tests.harness.shared.sim.configurations import TWO, service
 from tests.harness.simulated import Client
-from tests.harness.tiers import variant
 
 SUBSCRIBE = REQUEST_HEADER.pack(RequestHeader(amf.AmfRequest.TRACK_ACTIVE, REQUEST_HEADER.size))
 PLAIN = service("db", "address = 192.0.2.10/24", "run = /bin/db", "check = /bin/true")

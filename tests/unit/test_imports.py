@@ -116,6 +116,11 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec_tools.gateway.command": {"aisexec.config", "aisexec.version", "aisexec_tools.gateway", "libais"},
     # It also asks cmap whether the daemon is catching up, or has reloaded.
     "aisexec_tools.gateway.daemon_key": {"aisexec_ipc.kv", "aisexec_ipc.waiting", "libais"},
+    # The exporter subscribes to notices that are no part of the library's API.
+    "aisexec_tools.monitoring.exporter.active": {
+        "aisexec_ipc.clocks", "aisexec_ipc.layouts", "aisexec_tools.common", "aisexec_tools.monitoring",
+        "libais",
+    },
     # This command runs the simulator.
     "aisexec_tools.aisctl.rehearse": {"aisexec_tools.sim.rehearsal", "aisexec_tools.aisctl"},
     # These commands write the daemon's files, or send them to it.

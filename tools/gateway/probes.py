@@ -10,7 +10,7 @@ from http import HTTPStatus
 from typing import Final
 from urllib.parse import parse_qsl
 
-from gevent.event import AsyncResult
+from gevent.queue import Queue
 
 from aisexec_ipc import kv
 from aisexec_tools.gateway.errors import OF_STORE, CallError
@@ -43,10 +43,10 @@ def probe(store: Store, head: Head) -> tuple[HTTPStatus, str]:
 
 
 def _read_error(store: Store) -> str:
-    answer = AsyncResult()
+    answers: Queue[kv.Answer] = Queue()
     try:
-        store.call(kv.Status(), answer.set)
+        store.call(kv.Status(), answers.put)
     except CallError as error:
         return error.status.text
-    result = answer.get().result
+    result = answers.get().result
     return OF_STORE[result.error].text if isinstance(result, kv.Failure) else ""

@@ -60,7 +60,7 @@ class ActiveServices:
             return
         cluster, runners = self._status.table.cluster, self._local.runners
         is_all = units is None or cluster is not self._sent_cluster
-        found = {one.label: False for one in (*cluster.groups, *cluster.instances)} if is_all else {}
+        found = {one.label: False for kind in (cluster.groups, cluster.instances) if is_all for one in kind}
         for number in runners if is_all else filter(runners.__contains__, units or ()):
             found |= self._states(number)
         end, offset = self._supervisor.service_lease.guard_lease_end, self._context.machine.clock_offset or 0
