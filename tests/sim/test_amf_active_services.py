@@ -10,7 +10,6 @@ from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RequestHeader
 from aisexec_tools.monitoring.exporter.active import Active
-from tests.conftest import variant
 from tests.harness.failover import NAMES, Failover
 from tests.harness.shared.sim.amf_promotion import DB, promoted
 from tests.harness.shared.sim.configurations import TWO, service
@@ -61,7 +60,7 @@ class Balancer:
         return next(name for name in self.exporters if name not in self.up())
 
 
-@pytest.mark.parametrize("kind", [variant("plain", tier="ci"), "replicas", "aware"])
+@pytest.mark.parametrize("kind", KINDS)
 def test_move_withdraws_the_old_node_first(kind):
     balancer = Balancer(KINDS[kind])
     old, new = balancer.up(), balancer.other()
@@ -140,6 +139,7 @@ def test_pair_without_fencing_keeps_its_answer_as_it_keeps_its_service():
     assert balancer.cluster.running("db") == [name]
 
 
+@pytest.mark.tier("ci")
 def test_copies_answer_by_the_service_and_by_their_numbers():
     own = service("dns", "copies = 2", "address = 192.0.2.10/24 192.0.2.11/24", "run = /bin/dns")
     balancer = Balancer(own + service("web", "copies = 2", "run = /bin/web"))
