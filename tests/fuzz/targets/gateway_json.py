@@ -13,6 +13,7 @@ import gevent
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import Reader, pack_request
+from aisexec_ipc.kv_filters import Filtered, pack_filters
 from aisexec_tools.gateway import json_codec
 from aisexec_tools.gateway.api import METHODS
 from aisexec_tools.gateway.errors import CallError
@@ -42,7 +43,10 @@ class Ends:
     def watches(self) -> Ends:
         return self
 
-    def call(self, request: kv.Request, callback: object, *, is_local: bool = False) -> int:
+    def call(self, request: kv.Request | Filtered, callback: object, *, is_local: bool = False) -> int:
+        if isinstance(request, Filtered):
+            pack_filters(request.filters)
+            request = request.operation
         # The daemon would close the connection of all clients if it could not decode this.
         assert Reader(pack_request(request)).request() == request
         return 1
