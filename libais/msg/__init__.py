@@ -329,6 +329,7 @@ class Handle(WaitingHandle[Event]):
             MsgRequest.QUEUE_OPEN, MSG_OPEN_REQUEST.size, number, attributes, flags, packed_name(what, name)
         )
         queue = self._queues[number] = Queue(self, self._reply, number, encode(name))
+        queue._open_queues = self._queues
         try:
             self._request(what, MSG_OPEN_REQUEST.pack(request))
         except BaseException as error:

@@ -112,6 +112,8 @@ class Queue(Closing):
         self._late: deque[bytes] = deque()
         """Responses not yet returned to the program.  Their messages have already left the daemon's queue."""
         self._closed = False
+        self._open_queues: dict[int, Queue] = {}
+        """The handle's queues by their number, which this one leaves when it is closed."""
         self._retries: set[_Retry] = set()
 
     @property
@@ -350,7 +352,7 @@ class Queue(Closing):
         if not self.closed:
             self._ask("saMsgQueueClose", MsgRequest.QUEUE_CLOSE)
             self._closed = True
-            self._handle._queues.pop(self.number, None)
+            self._open_queues.pop(self.number, None)
 
     acancel = threaded(cancel)
     aretention_time_set = change(threaded(retention_time_set))
