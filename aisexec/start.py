@@ -19,6 +19,7 @@ from aisexec.config.load import Loaded
 from aisexec.config.model import Effective
 from aisexec.diagnostics.blackbox import Blackbox
 from aisexec.diagnostics.log import Logger
+from aisexec.diagnostics.log_outputs import is_journal
 from aisexec.diagnostics.refusal import log_refusal
 from aisexec.diagnostics.sampling import Sampler
 from aisexec.exit_codes import ExitCode
@@ -196,7 +197,11 @@ def _serve(
     def token_timeout() -> float:
         return driver.map.number("runtime.config.totem.token", 0) / 1000
 
-    programs = LazyPrograms(state_dir, lambda *line: logger.log("AMF", *line), token_timeout)
+    # A caller such as ssh waits until all processes have closed the command's output. The journal does not.
+    detaches = startup.is_background and not is_journal(2)
+    programs = LazyPrograms(
+        state_dir, lambda *line: logger.log("AMF", *line), token_timeout, detaches=detaches
+    )
     machine.programs = cast(Programs, programs)
     machine.has_earlier_guard = programs.left_behind
     if active.loaded.amf is not None or machine.has_earlier_guard:

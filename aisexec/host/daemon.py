@@ -26,6 +26,7 @@ class Startup:
 
     def __init__(self, pipe: int | None = None) -> None:
         self._pipe = pipe
+        self.is_background = pipe is not None
 
     def succeeded(self) -> None:
         """Detach from the terminal and make the command exit with status 0. May raise DaemonError."""

@@ -18,7 +18,10 @@ if TYPE_CHECKING:
 class LazyPrograms:
     """An implementation of `Programs` that ignores all requests until begin() has started the guard."""
 
-    def __init__(self, state_dir: str, log: Log, token_timeout: Callable[[], float] = lambda: 0.0) -> None:
+    def __init__(
+        self, state_dir: str, log: Log, token_timeout: Callable[[], float], *, detaches: bool
+    ) -> None:
+        self._detaches = detaches
         self._state_dir = state_dir
         self._log = log
         self._token_timeout = token_timeout
@@ -36,7 +39,7 @@ class LazyPrograms:
             from aisexec.host.programs import GuardedPrograms
 
             try:
-                self._guard = GuardedPrograms(self._state_dir, self._log)
+                self._guard = GuardedPrograms(self._state_dir, self._log, detaches=self._detaches)
             except OSError as error:
                 self._log(LOG_ERR, f"Cannot start the guard; the services in amf.conf will not run: {error}")
                 return

@@ -86,9 +86,15 @@ class AdoptedProcess(ProcessHandle):
 class GuardedPrograms(GuardRequests):
     """Implements aisexec.services.base.programs.Programs by sending requests to the guard."""
 
-    def __init__(self, state_dir: str, log: Log, clock: Callable[[], float] = time.monotonic) -> None:
-        """Re-adopt or start the guard for `state_dir`, which no other executive on this machine uses."""
+    def __init__(
+        self, state_dir: str, log: Log, clock: Callable[[], float] = time.monotonic, *, detaches: bool = False
+    ) -> None:
+        """Re-adopt or start the guard for `state_dir`, which no other executive on this machine uses.
+
+        With `detaches`, a new guard does not inherit this process's standard output and error.
+        """
         super().__init__()
+        self._output = subprocess.DEVNULL if detaches else None
         self._name = name_of(state_dir)
         self._record = record_of(state_dir)
         self._log = log
@@ -183,6 +189,8 @@ class GuardedPrograms(GuardRequests):
                 launch("main", other.fileno(), self._name, self._record, VERSION),
                 pass_fds=[other.fileno()],
                 stdin=subprocess.DEVNULL,
+                stdout=self._output,
+                stderr=self._output,
                 cwd="/",
                 start_new_session=True,  # Ctrl-C in a terminal is for the executive
             )

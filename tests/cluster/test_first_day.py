@@ -1,0 +1,78 @@
+"""What a new user tries first, on one machine with the default paths."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from aisexec_tools.lab import Network
+from tests.conftest import need
+from tests.harness.cluster import prefix
+from tests.harness.machine import Machine
+from tests.harness.node import START_TIMEOUT
+from tests.harness.wait import wait_until
+
+pytestmark = pytest.mark.tier("all")
+
+WEB = "service web {\n    run = /bin/sleep 1000\n}\n"
+
+
+@pytest.fixture
+def machine(tmp_path: Path) -> Iterator[Machine]:
+    """Return a machine that has the configuration of a one-node cluster, and runs nothing."""
+    need("a")
+    users = {"ais": 501, "alice": 502, "bob": 503}
+    with (
+        Network(prefix(), "192.168.1") as network,
+        closing(Machine(network.add_host(1), tmp_path / "machine", users)) as machine,
+    ):
+        machine.run(f"aisctl init alpha={machine.address}")
+        yield machine
+
+
+def wait_for_web(machine: Machine, aisctl: str = "aisctl", user: str = "root") -> None:
+    def is_active() -> bool:
+        status = machine.start(f"{aisctl} status --json web", user)
+        return status.wait() == 0 and bool(json.loads(status.output.text())["services"][0]["active"])
+
+    wait_until(is_active, START_TIMEOUT, "web is active")
+
+
+def processes(machine: Machine, name: str) -> list[str]:
+    return machine.run(f"pgrep -x {name}").split()
+
+
+def guard_outputs(machine: Machine) -> set[str]:
+    links = (f"/proc/{pid}/fd/{fd}" for pid in processes(machine, "aisexec-guard") for fd in (1, 2))
+    return set(machine.run(f"readlink {' '.join(links)}").split())
+
+
+def restart(machine: Machine) -> None:
+    """Restart the daemon as an upgrade does, which leaves the services running."""
+    pid = int(machine.path("/run/corosync.pid").read_text())
+    machine.run(f"sh -c 'kill -s RTMIN {pid}; while test -e /proc/{pid}; do sleep 0.05; done'")
+    machine.run("sh -c 'out=$(aisexec 2>&1)'")
+
+
+def test_caller_that_reads_the_output_of_the_start_returns(machine: Machine) -> None:
+    machine.write("/etc/corosync/amf.conf", WEB)
+    machine.run("sh -c 'out=$(aisexec 2>&1)'")
+    wait_for_web(machine)
+    assert guard_outputs(machine) == {"/dev/null"}
+    before = processes(machine, "sleep"), processes(machine, "aisexec-guard")
+    restart(machine)
+    wait_for_web(machine)
+    assert (processes(machine, "sleep"), processes(machine, "aisexec-guard")) == before
+
+
+@pytest.mark.parametrize("start", ["aisexec -f", "JOURNAL_STREAM=$(stat -c %d:%i /tmp/out) aisexec"])
+def test_guard_keeps_the_terminal_of_the_foreground_and_the_journal(machine: Machine, start: str) -> None:
+    machine.write("/etc/corosync/amf.conf", WEB)
+    machine.write("/tmp/out", "")
+    machine.start(f"sh -c '{start} >/tmp/out 2>&1'")
+    wait_for_web(machine)
+    assert guard_outputs(machine) == {"/tmp/out"}
