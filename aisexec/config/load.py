@@ -14,7 +14,7 @@ from aisexec.config.files import advice_for, read_file
 from aisexec.config.gateway import check_gateway
 from aisexec.config.grammar import Section, parse
 from aisexec.config.old_form import translate
-from aisexec.config.paths import DEFAULT_PATH, config_path, is_in_openais_directory
+from aisexec.config.paths import DEFAULT_PATH, admits_ais, config_path, is_in_openais_directory
 from aisexec.config.problems import Problem, Problems, Where, exit_code_of
 from aisexec.config.schema import Values, validate
 from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF
@@ -115,8 +115,9 @@ def load(
         reading.found.extend(wrong.found)
         from_sections(root, admitted, reading)
         from_directory(os.path.join(os.path.dirname(file) or ".", "uidgid.d"), admitted, reading)
-        if is_in_openais_directory(file):
+        if admits_ais(file, environ):
             admit_ais(admitted)
+        if is_in_openais_directory(file):
             from_directory(os.path.join(os.path.dirname(DEFAULT_PATH), "uidgid.d"), admitted, reading)
         problems.found.extend(_early(problem) for problem in reading.found)
         check_sections(root, problems)

@@ -9,7 +9,8 @@ from typing import Final
 DEFAULT_PATH: Final = "/etc/corosync/corosync.conf"
 DEFAULT_KEYFILE: Final = "/etc/corosync/authkey"
 OPENAIS_DIRECTORY: Final = "/etc/ais"
-PATH_VARIABLES: Final = ("COROSYNC_MAIN_CONFIG_FILE", "OPENAIS_MAIN_CONFIG_FILE")
+OPENAIS_VARIABLE: Final = "OPENAIS_MAIN_CONFIG_FILE"
+PATH_VARIABLES: Final = ("COROSYNC_MAIN_CONFIG_FILE", OPENAIS_VARIABLE)
 
 
 def config_path(option: str | None = None, environ: Mapping[str, str] = os.environ) -> str:
@@ -25,6 +26,18 @@ def config_path(option: str | None = None, environ: Mapping[str, str] = os.envir
 def is_in_openais_directory(main_file: str) -> bool:
     """Return True if the main file is in /etc/ais."""
     return os.path.dirname(os.path.abspath(main_file)) == OPENAIS_DIRECTORY
+
+
+def admits_ais(main_file: str, environ: Mapping[str, str]) -> bool:
+    """Return True if the main file is found as in OpenAIS, whose documents admit the user and group `ais`.
+
+    The variable counts only with an absolute path, because a reload runs in another directory. For
+    /etc/corosync, corosync's documents promise that only root and `uidgid` are admitted.
+    """
+    path = os.path.abspath(main_file)
+    is_named = path == os.path.normpath(environ.get(OPENAIS_VARIABLE, ""))
+    is_of_corosync = os.path.dirname(path) == os.path.dirname(DEFAULT_PATH)
+    return is_in_openais_directory(path) or (is_named and not is_of_corosync)
 
 
 def key_path(main_file: str) -> str:

@@ -31,8 +31,8 @@ def explain_denial(service: str, pid: int, uid: int, gid: int, rights: Rights) -
     else:
         advice = (
             "Section rights of corosync.conf gives limited access, such as `data` for an application."
-            f" For full access, add `uidgid {{ uid: {uid} }}` to corosync.conf or a file in uidgid.d,"
-            " with the key on its own line, and reload. Or run"
+            f" For full access, add `uidgid {{ uid: {uid} }}`, or `uidgid {{ gid: {gid} }}` for the group,"
+            " to corosync.conf or a file in uidgid.d, with the key on its own line, and reload. Or run"
             f" `corosync-cmapctl -s uidgid.uid.{uid} u8 1`, which lasts until a restart."
         )
     return f"Denied connection attempt from {uid}:{gid} (process {pid}, service {service}). {advice}"

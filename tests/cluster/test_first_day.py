@@ -42,13 +42,14 @@ def wait_for_web(machine: Machine, aisctl: str = "aisctl", user: str = "root") -
     wait_until(is_active, START_TIMEOUT, "web is active")
 
 
-def processes(machine: Machine, name: str) -> list[str]:
-    return machine.run(f"pgrep -x {name}").split()
+def oldest(machine: Machine, name: str) -> int:
+    """Return the first process with this name. The guard's children have its name until they execute."""
+    return int(machine.run(f"pgrep -o -x {name}"))
 
 
 def guard_outputs(machine: Machine) -> set[str]:
-    links = (f"/proc/{pid}/fd/{fd}" for pid in processes(machine, "aisexec-guard") for fd in (1, 2))
-    return set(machine.run(f"readlink {' '.join(links)}").split())
+    pid = oldest(machine, "aisexec-guard")
+    return set(machine.run(f"readlink /proc/{pid}/fd/1 /proc/{pid}/fd/2").split())
 
 
 def restart(machine: Machine) -> None:
@@ -63,10 +64,10 @@ def test_caller_that_reads_the_output_of_the_start_returns(machine: Machine) -> 
     machine.run("sh -c 'out=$(aisexec 2>&1)'")
     wait_for_web(machine)
     assert guard_outputs(machine) == {"/dev/null"}
-    before = processes(machine, "sleep"), processes(machine, "aisexec-guard")
+    before = oldest(machine, "sleep"), oldest(machine, "aisexec-guard")
     restart(machine)
     wait_for_web(machine)
-    assert (processes(machine, "sleep"), processes(machine, "aisexec-guard")) == before
+    assert (oldest(machine, "sleep"), oldest(machine, "aisexec-guard")) == before
 
 
 @pytest.mark.parametrize("start", ["aisexec -f", "JOURNAL_STREAM=$(stat -c %d:%i /tmp/out) aisexec"])
@@ -76,3 +77,14 @@ def test_guard_keeps_the_terminal_of_the_foreground_and_the_journal(machine: Mac
     machine.start(f"sh -c '{start} >/tmp/out 2>&1'")
     wait_for_web(machine)
     assert guard_outputs(machine) == {"/tmp/out"}
+
+
+def test_variable_of_openais_admits_the_group_ais(machine: Machine) -> None:
+    machine.run("mv /etc/corosync/corosync.conf /root/openais.conf")
+    machine.run("env OPENAIS_MAIN_CONFIG_FILE=/root/openais.conf aisexec")
+    machine.run("aisctl status --wait")
+    member = "setpriv --reuid=bob --regid=ais --clear-groups aisctl status"
+    machine.run(member)
+    machine.run("corosync-cfgtool -R")
+    machine.run(member)
+    assert "uidgid { uid: 502 }" in machine.run("aisctl lock list", "alice", status=77)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import grp
 import pwd
 from dataclasses import replace
 from pathlib import Path
@@ -152,3 +153,25 @@ def test_user_ais_is_admitted_only_by_a_file_in_etc_ais(etc: Path, monkeypatch: 
     monkeypatch.setattr(accounts.pwd, "getpwnam", {"ais": account}.__getitem__)
     assert loaded(etc / "ais").admitted.uids == {501}
     assert loaded(etc / "corosync").admitted.uids == set()
+
+
+@pytest.mark.parametrize(
+    ("file", "variable", "value", "is_admitted"),
+    [
+        ("own.conf", "OPENAIS_MAIN_CONFIG_FILE", "{etc}/own.conf", True),
+        ("own.conf", "OPENAIS_MAIN_CONFIG_FILE", "{etc}/./own.conf", True),
+        ("own.conf", "OPENAIS_MAIN_CONFIG_FILE", "{etc}/other.conf", False),
+        ("own.conf", "OPENAIS_MAIN_CONFIG_FILE", "own.conf", False),
+        ("own.conf", "OPENAIS_MAIN_CONFIG_FILE", "", False),
+        ("own.conf", "COROSYNC_MAIN_CONFIG_FILE", "{etc}/own.conf", False),
+        ("corosync/corosync.conf", "OPENAIS_MAIN_CONFIG_FILE", "{etc}/corosync/corosync.conf", False),
+    ],
+)
+def test_group_ais_is_admitted_by_the_file_that_the_variable_of_openais_names(
+    etc: Path, monkeypatch: pytest.MonkeyPatch, file: str, variable: str, value: str, is_admitted: bool
+) -> None:
+    monkeypatch.setattr(accounts.grp, "getgrnam", {"ais": grp.struct_group(("ais", "x", 502, []))}.get)
+    monkeypatch.chdir(etc)
+    loaded(etc, name=file)
+    admitted = load(str(etc / file), {variable: value.format(etc=etc)}).admitted
+    assert admitted.gids == ({502} if is_admitted else set())

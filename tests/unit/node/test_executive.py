@@ -68,6 +68,7 @@ def test_a_refusal_says_what_to_add() -> None:
     node.executive.client_admit("cpg", 4711, 5, 6)
     (line,) = (line for line in node.lines() if "Denied" in line)
     assert "uidgid { uid: 5 }" in line
+    assert "uidgid { gid: 6 }" in line
     assert "corosync-cmapctl -s uidgid.uid.5 u8 1" in line
 
 
