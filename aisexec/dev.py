@@ -45,7 +45,10 @@ def run_dev(options: Options, run_daemon: Callable[[Options], int]) -> int:
             return ExitCode.FAILURE
         print("# Starting a one-node cluster; Ctrl-C stops it. In the shell of your program, run:")
         print(f"export {DIRECTORY_VARIABLE}={shlex.quote(str(directory))}", flush=True)
-        return run_daemon(Options(["-f", "-c", str(configuration), "-l", str(directory / "pid")]))
+        node_options = Options(["-f", "-c", str(configuration), "-l", str(directory / "pid")])
+        # This user owns the node's process, files and key, and so gains nothing by applying a file.
+        node_options.owner = os.geteuid()
+        return run_daemon(node_options)
     finally:
         if temporary is not None:
             shutil.rmtree(temporary, ignore_errors=True)

@@ -59,6 +59,8 @@ class Options:
         found, rest = getopt.getopt(list(arguments), "hftprvc:P:l:", ["help", "explain", "dev"])
         given = dict(found)
         self.dev = "--dev" in given
+        self.owner = 0
+        """The user who may apply files besides root. No option sets it; `run_dev` does."""
         self.dev_directory = rest.pop(0) if self.dev and rest else None
         if self.dev and (others := sorted(given.keys() - {"--dev", "-f", "-h", "--help"})):
             raise getopt.GetoptError(f"--dev cannot be combined with {' '.join(others)}")

@@ -69,7 +69,7 @@ def start(options: Options, loaded: Loaded, config: Effective, original_nice: in
     if scheduling.nice is None:
         scheduling = replace(scheduling, nice=original_nice)
     pid_file = PidFile(options.pidfile)
-    return run(loaded, config, scheduling, pid_file, foreground=options.foreground)
+    return run(loaded, config, scheduling, pid_file, options)
 
 
 def wanted_scheduling(options: Options, config: Effective) -> Scheduling:
@@ -88,14 +88,14 @@ def wanted_scheduling(options: Options, config: Effective) -> Scheduling:
 
 
 def run(
-    loaded: Loaded, config: Effective, scheduling: Scheduling, pid_file: PidFile, *, foreground: bool
+    loaded: Loaded, config: Effective, scheduling: Scheduling, pid_file: PidFile, options: Options
 ) -> int:
-    """Fork unless `foreground` is set, run this node's executive, and return the exit status."""
+    """Fork unless -f is given, run this node's executive, and return the exit status."""
     startup = Startup()
     try:
-        if not foreground:
+        if not options.foreground:
             startup = go_to_background()
-        return _run(loaded, config, scheduling, pid_file, startup)
+        return _run(loaded, config, scheduling, pid_file, startup, options.owner)
     except DaemonError as error:
         print(f"aisexec: {error.text}", file=sys.stderr, flush=True)
         log_refusal(config.logging, [error.text], error.exit_code)
@@ -104,7 +104,7 @@ def run(
 
 
 def _run(
-    loaded: Loaded, config: Effective, scheduling: Scheduling, pid_file: PidFile, startup: Startup
+    loaded: Loaded, config: Effective, scheduling: Scheduling, pid_file: PidFile, startup: Startup, owner: int
 ) -> int:
     early_stops = defer_stop_signals()
     logger = Logger(config.logging)
@@ -128,7 +128,9 @@ def _run(
     try:
         with Blackbox(config.logging, logger) as blackbox:
             pid_file.write()
-            return _serve(active, scheduling, startup, logger, log_main, log_totem, blackbox, early_stops)
+            return _serve(
+                active, scheduling, startup, logger, log_main, log_totem, blackbox, early_stops, owner
+            )
     except (DaemonError, LockError, NetError, StateError) as error:
         log_main(LOG_ERR, error.text)
         log_main(LOG_ERR, f"Corosync Cluster Engine exiting with status {error.exit_code}")
@@ -155,6 +157,7 @@ def _serve(
     log_totem: Log,
     blackbox: Blackbox,
     early_stops: set[int],
+    owner: int,
 ) -> int:
     config = active.config
     with logging_disk_wait(config.system.state_dir, log_main):
@@ -190,6 +193,7 @@ def _serve(
 
     machine = LocalMachine(files=files)
     machine.state_dir = state_dir
+    machine.owner = owner
     machine.other_keys = transport.other_keys
     machine.writers += ring_id_file.file.writer, expected_votes_file.file.writer
     machine.has_new_disk, machine.is_first_start = has_new_disk, ring_id_file.is_first_start

@@ -130,6 +130,7 @@ class LocalMachine:
         self.pace = Pace()
         self.clock_offset = monotonic_offset(proc)
         self.state_dir = ""
+        self.owner = 0
         self.writers = [self._files.writer]
         """The writers of all files in the state directory except the journal."""
         self.programs: Programs = NoPrograms()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -88,3 +89,33 @@ def test_variable_of_openais_admits_the_group_ais(machine: Machine) -> None:
     machine.run("corosync-cfgtool -R")
     machine.run(member)
     assert "uidgid { uid: 502 }" in machine.run("aisctl lock list", "alice", status=77)
+
+
+def test_only_the_owner_of_a_development_node_applies_a_file(machine: Machine) -> None:
+    machine.write("/tmp/amf.conf", WEB)
+    machine.start("aisexec --dev /tmp/node", "alice").expect("Membership change complete")
+    aisctl = "env AISEXEC_SOCKET_DIR=/tmp/node aisctl"
+    machine.run(f"{aisctl} status --wait", "alice")
+    machine.run(f"{aisctl} config check amf.conf", "alice")
+    machine.run(f"{aisctl} config apply --yes amf.conf", "alice")
+    wait_for_web(machine, aisctl, "alice")
+    assert machine.path("/tmp/node/amf.conf").read_text() == WEB
+    assert re.search(r"\bweb\b", machine.run(f"{aisctl} rehearse --seeds 1 --jobs 1", "alice"))
+
+    machine.run("chmod 755 /tmp/node")
+    machine.write("/tmp/node/uidgid.d/bob", "uidgid {\n uid: bob\n}\n")
+    machine.run("env AISEXEC_SOCKET_DIR=/tmp/node corosync-cfgtool -R", "alice")
+    machine.run(f"{aisctl} status", "bob")
+    machine.run(f"{aisctl} config apply --yes amf.conf", "bob", status=77)
+
+    machine.run(f"{aisctl} config rollback --yes", "alice")
+    assert not machine.path("/tmp/node/amf.conf").exists()
+
+
+def test_user_of_any_other_daemon_applies_no_file(machine: Machine) -> None:
+    machine.write("/tmp/amf.conf", WEB)
+    machine.write("/etc/corosync/uidgid.d/alice", "uidgid {\n uid: alice\n}\n")
+    machine.run("chown -R alice /etc/corosync /var/lib/corosync")
+    machine.start("aisexec -f -l /tmp/pid", "alice")
+    wait_until(lambda: machine.start("aisctl status", "alice").wait() == 0, START_TIMEOUT, "alice connects")
+    machine.run("aisctl config apply --yes amf.conf", "alice", status=77)

@@ -68,8 +68,11 @@ def rehearse(**values: Any) -> int:
       2  an option has an invalid value, or a file has errors
       3  none was found, but the time limit has cut the run short
     """
+    from aisexec.config.development import selected_configuration
     from aisexec_tools.sim.rehearsal import main
 
+    if values["config"] is None:
+        values["config"] = selected_configuration()
     try:
         return main.rehearse(Options(**values, json=output.wants_json()))
     except main.UsageError as error:

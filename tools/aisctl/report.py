@@ -19,6 +19,7 @@ from typing import IO, Final
 import click
 
 from aisexec.config.amf.load import amf_path
+from aisexec.config.development import selected_configuration
 from aisexec.config.encoding import unreadable
 from aisexec.config.files import read_file
 from aisexec.config.load import load
@@ -95,7 +96,7 @@ def report(file: str | None) -> None:
 
 def collect(missing: list[str]) -> dict[str, str]:
     """Return the report's files by name, and add to `missing` what could not be collected."""
-    redactor, main_file = Redactor(), config_path()
+    redactor, main_file = Redactor(), config_path(selected_configuration())
     files = {}
     for name, path, without_secrets in (
         ("corosync.conf", main_file, redactor.corosync_conf),

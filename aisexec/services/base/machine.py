@@ -168,6 +168,10 @@ class Machine(Protocol):
     def state_dir(self) -> str:
         """The absolute path of the state directory."""
 
+    @property
+    def owner(self) -> int:
+        """The id of the user who has started a development node. For any other daemon, it is root's."""
+
     def load(self, name: str) -> bytes:
         """Return the contents of a file in the state directory, or b"" if it does not exist.
 
@@ -267,6 +271,7 @@ class NoMachine:
         self.handed_over = ""
         self.other_keys: Container[str] = ()
         self.state_dir = "/var/lib/corosync"
+        self.owner = 0
         self.stored: dict[str, bytes] = {}
         self.pace = Pace()
         self.clock_offset: float | None = 0.0

@@ -7,8 +7,9 @@ member loads the configuration that it has checked, as in a reload, and its cata
 A membership change discards all proposals. The members of a new ring offer the revisions that they have, so
 a commit that any node has stored reaches every node in the end.
 
-Files make root run commands and contain passwords. A node therefore takes requests only from root, and sends
-and accepts files only if its traffic has been encrypted since the daemon started.
+Files make root run commands and contain passwords. A node therefore takes requests only from root, or from
+the owner of a development node. It sends and accepts files only if its traffic has been encrypted since the
+daemon started.
 
 A change is refused without quorum, while any node runs corosync, or if the configuration has changed since
 the preview. <!-- promise: apply-refusals --> A file is replaced atomically, and keeps its owner and mode.
@@ -158,7 +159,7 @@ class Distribution(Service):
             else:
                 self.context.respond(client.id, RESPONSE_HEADER.pack(header) + body)
 
-        if client.uid != 0:
+        if client.uid not in (0, self.context.machine.owner):
             self.context.respond(client.id, pack_response(number, CsError.ACCESS))
             return
         try:
