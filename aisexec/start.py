@@ -184,6 +184,7 @@ def _serve(
     keys = configuration_keys(active.loaded, config)
     options = replace(executive_options(config, tracked_votes), keys=keys)
     options = replace(options, path=active.path, files=active.loaded.texts)
+    options = replace(options, path_warning=active.loaded.path_warning)
     network = config.network.knet or config.network
     transport = create_transport(network, log_totem, knet_log=lambda *line: logger.log("KNET", *line))
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from aisexec.config.amf.grammar import Block
 from aisexec.config.amf.grammar import parse as parse_amf
-from aisexec.config.amf.load import amf_path, read_amf
+from aisexec.config.amf.load import amf_path, is_old_path, read_amf
 from aisexec.config.checks import check_sections, check_values
 from aisexec.config.files import advice_for, read_file
 from aisexec.config.gateway import check_gateway
@@ -24,6 +24,9 @@ from aisexec.exit_codes import ExitCode
 PARSER_VARIABLES = ("COROSYNC_DEFAULT_CONFIG_IFACE", "OPENAIS_DEFAULT_CONFIG_IFACE")
 OWN_PARSERS = ("", "corosync_parser", "aisparser")
 """Parser module names of older versions that select the corosync.conf grammar."""
+
+OLD_PATH_CAUSE = "this node uses this file for its services, because /etc/corosync has no amf.conf"
+OLD_PATH_ADVICE = "move it there, and run `corosync-cfgtool -R`"
 
 
 @dataclass(slots=True)
@@ -43,6 +46,8 @@ class Loaded:
     """False if the main file could not be read or parsed, in which case no further checks run."""
     texts: dict[str, str] = field(default_factory=dict, repr=False)
     """The text of corosync.conf and amf.conf as they were read, by name."""
+    path_warning: str = ""
+    """The warning for the status if amf.conf is not where an operator would look."""
 
     @property
     def errors(self) -> list[Problem]:
@@ -110,7 +115,7 @@ def load(
     translate(root, reading)
     values, wrong = validate(root)
     admitted = UidGid()
-    amf = None
+    amf, path_warning = None, ""
     if data is not None:
         reading.found.extend(wrong.found)
         from_sections(root, admitted, reading)
@@ -127,11 +132,15 @@ def load(
         if AMF_CONF not in contents and (path := amf_path(file, environ)) is not None:
             contents[AMF_CONF] = read_amf(path, problems if is_enabled else Problems())
         if is_enabled and (services := contents.get(AMF_CONF)) is not None:
-            amf = parse_amf(services, file_paths(file, environ)[AMF_CONF], problems)
+            path = file_paths(file, environ)[AMF_CONF]
+            amf = parse_amf(services, path, problems)
+            if is_old_path(path, file, environ):
+                problems.warning(Where(path), OLD_PATH_CAUSE, OLD_PATH_ADVICE)
+                path_warning = f"{path}: {OLD_PATH_CAUSE}; {OLD_PATH_ADVICE}."
     texts = {
         name: as_text(one) for name, one in (contents | {COROSYNC_CONF: data}).items() if one is not None
     }
-    return Loaded(file, root, values, admitted, amf, problems, data is not None, texts)
+    return Loaded(file, root, values, admitted, amf, problems, data is not None, texts, path_warning)
 
 
 def _early(problem: Problem) -> Problem:

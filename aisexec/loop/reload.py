@@ -211,6 +211,7 @@ class Reloader:
         keys = _keys(before.keys, loaded, config)
         world = ActiveConfig(loaded, config, before.path, keys)
         options = replace(self._options(config), path=before.path, files=loaded.texts)
+        options = replace(options, path_warning=loaded.path_warning)
         found = self._changes(before.loaded, loaded)
         warnings = [warning.finding() for warning in loaded.warnings]
         warnings += [change.finding() for change in found if change.effect.is_warning]

@@ -14,7 +14,7 @@ from aisexec_tools.lab import Network
 from tests.conftest import need
 from tests.harness.cluster import prefix
 from tests.harness.machine import Machine
-from tests.harness.node import START_TIMEOUT
+from tests.harness.node import ROOT, START_TIMEOUT
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("all")
@@ -119,3 +119,27 @@ def test_user_of_any_other_daemon_applies_no_file(machine: Machine) -> None:
     machine.start("aisexec -f -l /tmp/pid", "alice")
     wait_until(lambda: machine.start("aisctl status", "alice").wait() == 0, START_TIMEOUT, "alice connects")
     machine.run("aisctl config apply --yes amf.conf", "alice", status=77)
+
+
+def test_old_amf_conf_is_named_and_backed_up_and_can_be_moved(machine: Machine) -> None:
+    machine.write("/etc/ais/amf.conf", WEB)
+    machine.run("aisexec")
+    wait_for_web(machine)
+    program = oldest(machine, "sleep")
+    assert "Warning: /etc/ais/amf.conf: this node uses this file" in machine.run("aisctl status")
+    machine.write("/tmp/amf.conf", f"# Edited.\n{WEB}")
+    assert "/etc/ais/amf.conf" in machine.run("aisctl config apply --yes amf.conf")
+    assert machine.path("/etc/ais/amf.conf.previous").read_text() == WEB
+    restart(machine)
+    wait_for_web(machine)
+
+    (backup,) = re.findall("tar -czf .*", (ROOT / "docs/operating/backup.md").read_text())
+    machine.run(f"sh -c '{backup}'")
+    assert "etc/ais/amf.conf" in machine.run("tar -tzf corosync-config.tar.gz").split()
+
+    machine.run("mv /etc/ais/amf.conf /etc/corosync")
+    machine.run("corosync-cfgtool -R")
+    assert "/etc/ais" not in machine.run("aisctl status --wait")
+    assert oldest(machine, "sleep") == program
+    machine.run("rm -r /etc/ais")
+    assert machine.run(f"sh -c '{backup}'") == ""

@@ -37,6 +37,12 @@ def amf_path(main_file: str, environ: Mapping[str, str] = os.environ) -> str | N
     return next((path for path in (beside, *old) if os.path.exists(path)), None)
 
 
+def is_old_path(path: str, main_file: str, environ: Mapping[str, str]) -> bool:
+    """Return True if `amf_path` has given this path only because /etc/corosync has no amf.conf."""
+    is_named = any(map(environ.get, PATH_VARIABLES))
+    return path == OLD_PATH and os.path.dirname(main_file) == "/etc/corosync" and not is_named
+
+
 def read_amf(path: str, problems: Problems) -> bytes | None:
     """Return the content of amf.conf. Report an error and return None if it cannot be read."""
     try:

@@ -81,6 +81,8 @@ class ExecutiveOptions:
     """The absolute path of corosync.conf."""
     files: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The text of each of `FILE_NAMES` that existed when this configuration was read."""
+    path_warning: str = ""
+    """The warning for the status if amf.conf is not where an operator would look."""
     names: Mapping[int, str] = field(default_factory=dict)
     """The names of the nodes that have one in the nodelist, by node id."""
     keys: Mapping[str, Value] = field(default_factory=dict)

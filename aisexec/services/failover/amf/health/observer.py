@@ -304,6 +304,8 @@ class Observer:
 
     def _warnings(self, view: View) -> Iterator[str]:
         yield from filter(None, map(self._context.map.text, WARNING_KEYS))
+        if path_warning := self._context.options.path_warning:
+            yield path_warning
         table = view.table
         ledger = self._ledger
         if view.is_synchronised:
