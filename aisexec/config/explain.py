@@ -239,7 +239,7 @@ def _consequences(config: Effective) -> list[str]:
         lines.append(f"  lease:     a node keeps its services if it is back within {totem.lease:.3f} s")
     lines += [
         "  leaving:   a node that shuts down cleanly causes no timeout",
-        f"  watchdog:  a timeout below {slowest:.0f} s plus the watchdog's update interval resets nodes"
+        f"  watchdog:  a timeout below {slowest:.3f} s plus the watchdog's update interval resets nodes"
         " during a normal recovery",
     ]
     if totem.early_consensus and config.quorum.provider and not loss.early_token:

@@ -153,5 +153,7 @@ def _read(path: str, problems: Problems) -> bytes | None:
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
         advice = advice_for(error, "use -c FILE to select another file")
+        if path == DEFAULT_PATH and not os.path.lexists(path):
+            advice = f"create a cluster with `aisctl init`, try one node with `aisexec --dev`, or {advice}"
         problems.error(Where(path), f"can't read file: {reason}", advice)
         return None

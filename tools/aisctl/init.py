@@ -25,12 +25,12 @@ from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.changing import unlabelled
 from aisexec_tools.aisctl.new_nodes import (
     NAME,
-    START,
     NewNode,
     copy_commands,
     default_key_path,
     is_host,
     parse_node,
+    start_commands,
 )
 from aisexec_tools.aisctl.output import CommandError
 
@@ -182,8 +182,8 @@ def init(
             (f"Install corosync-qnetd on {device} and corosync-qdevice on the nodes:", [certificates])
         )
     ports = "port 5405" if (links := len(nodes[0].addresses)) == 1 else f"ports 5405 to {5404 + links}"
-    start = START + (" corosync-qdevice" if device else "")
-    steps.append((f"Open UDP {ports} between the nodes, and run this on each:", [start]))
+    start = start_commands(has_device=device is not None)
+    steps.append((f"Open UDP {ports} between the nodes, and run this on each:", start))
     steps.append(("Describe your services in a file, and apply it:", ["aisctl config apply amf.conf"]))
     keys = timing(len(nodes), has_device=device is not None)
     notes = [timing_note(keys)] if keys else []

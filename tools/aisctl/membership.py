@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 import click
@@ -15,7 +15,7 @@ from aisexec_tools.aisctl.changing import Proposal, confirm_and_apply
 from aisexec_tools.aisctl.entities import Request, connect, require_quorum
 from aisexec_tools.aisctl.files_client import Files
 from aisexec_tools.aisctl.init import TIMING_COMMENT, timing
-from aisexec_tools.aisctl.new_nodes import START, NewNode, copy_commands, default_key_path, parse_node
+from aisexec_tools.aisctl.new_nodes import NewNode, copy_commands, default_key_path, parse_node, start_commands
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.ranges import InRange
 from aisexec_tools.aisctl.scripts import own_scripts
@@ -42,6 +42,10 @@ def _without_early_ring(file: CorosyncFile, before: int) -> None:
         output.note(
             f"These keys of section totem suit only three or more nodes, and are removed: {', '.join(keys)}."
         )
+
+
+def _indented(lines: Iterable[str]) -> list[str]:
+    return [f"    {line}" for line in lines]
 
 
 def _confirm_off(nodes: Mapping[str, str]) -> None:
@@ -107,8 +111,9 @@ def add(word: str, nodeid: int | None) -> int:
     needs = f"{node.name} needs these scripts, which the configuration names: {', '.join(scripts)}"
     steps = [needs] if scripts else []
     steps += [f"Install aisexec and the services' programs on {node.name}, and copy the files to it:"]
-    steps += [*(f"    {command}" for command in copies), f"Then run this on {node.name}:", f"    {START}"]
-    document |= {"added": node.name, "scripts": scripts, "next_steps": [*copies, START]}
+    start = start_commands()
+    steps += [*_indented(copies), f"Then run this on {node.name}:", *_indented(start)]
+    document |= {"added": node.name, "scripts": scripts, "next_steps": [*copies, *start]}
     output.result(document, "\n".join([text, *steps]))
     return output.OK
 

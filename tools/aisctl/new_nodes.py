@@ -12,13 +12,12 @@ from typing import Final, NamedTuple
 
 import click
 
-from aisexec.config.machine import KEY_VARIABLES
+from aisexec.config.machine import KEY_VARIABLES, UNIT_FILES
 from aisexec.config.paths import DEFAULT_PATH, config_path, key_path
+from aisexec.config.unit_directories import UnitDirectories
 
 NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,252}", re.ASCII)
 """The names of nodes, hosts and clusters that need no quoting in a configuration file or a shell."""
-
-START: Final = "systemctl enable --now corosync"
 
 
 class NewNode(NamedTuple):
@@ -58,6 +57,17 @@ def default_key_path(choose: Callable[[str], str] = key_path) -> str:
     """Return the key file that the daemon reads if corosync.conf names none."""
     named = (os.environ[name] for name in KEY_VARIABLES if os.environ.get(name))
     return next(named, choose(config_path()))
+
+
+def start_commands(*, has_device: bool = False) -> list[str]:
+    """Return the commands that start a node which is installed like this one.
+
+    pip installs no systemd unit, and a corosync.service beside it may be that of corosync itself.
+    """
+    device = ["corosync-qdevice"] if has_device else []
+    if "aisexec" not in UnitDirectories(UNIT_FILES).text("corosync.service"):
+        return ["aisexec", *device]
+    return [" ".join(["systemctl enable --now corosync", *device])]
 
 
 def copy_commands(paths: Sequence[str], node: NewNode) -> list[str]:

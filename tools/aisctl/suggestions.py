@@ -15,7 +15,7 @@ _OURS: Final[Mapping[str, Sequence[str]]] = {
     "service --help": ("resource",),
     "service list": ("get pods", "get services"),
     "service show SERVICE": ("describe", "service describe"),
-    "service history": ("logs", "events", "get events", "service logs"),
+    "service history": ("events", "get events"),
     "service start SERVICE": ("resource enable", "service enable"),
     "service stop SERVICE": ("resource disable", "service disable"),
     "service restart SERVICE": ("resource restart", "rollout restart"),
@@ -46,9 +46,16 @@ _OURS: Final[Mapping[str, Sequence[str]]] = {
 FOREIGN: Final = {theirs: ours for ours, typed in _OURS.items() for theirs in typed}
 """What users of pcs, kubectl and etcdctl type, and our command for it."""
 
+LOGS: Final = (
+    "On the service's node, `journalctl -t SERVICE` shows the output of its programs, and"
+    " `journalctl -u UNIT` that of a unit. `aisctl service history` lists the cluster's events."
+)
+
 
 def for_command(group: str, typed: Sequence[str], commands: Collection[str]) -> str:
     """Return a sentence about `typed`, whose first word is no command of `group`, or "" if nothing fits."""
+    if group in ("", "service") and typed[0] in ("log", "logs"):
+        return LOGS
     for count in (2, 1):
         if sentence := _equivalent([*group.split(), *typed[:count]]):
             return sentence

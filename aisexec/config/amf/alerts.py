@@ -31,9 +31,12 @@ ONLY_WITH: Final = {"recipient": "run", "timestamp_format": "run", "header": "we
 _NAME: Final = re.compile(r"[\w.-]{1,64}", re.ASCII)
 _WORD: Final = re.compile(r"\w{0,32}")
 _URL: Final = re.compile(r"""["']?[\w+]+://""")
+_MAIL_ADDRESS: Final = re.compile(r"[^@/]+@[^/]+")
 _FORMAT: Final = re.compile(r"(\w+)\+(?=\w+://)")
 _HEADER: Final = re.compile(r"([A-Za-z0-9-]+):\s*([ -~]+)")
 _VARIABLE: Final = re.compile(r"([A-Za-z_]\w*)=(.*)", re.ASCII | re.DOTALL)
+
+MAIL_ADVICE: Final = "to send mail, write an alert block with run = MAIL_SCRIPT and recipient = ADDRESS"
 
 
 def is_alert_line(item: Item) -> bool:
@@ -137,7 +140,8 @@ def _command(item: Item, builder: Builder) -> tuple[str, ...]:
         what = "no shell runs the command of this alert, so its operators and variables are plain arguments"
         builder.problems.warning(item.where, what, "write a script, or /bin/sh -c '...'")
     if command and (problem := builder.machine.command_problem(command[0])):
-        builder.problems.objection(item.where, f"alert: {problem}", "install it")
+        write = MAIL_ADVICE if _MAIL_ADDRESS.fullmatch(command[0]) else "install it"
+        builder.problems.objection(item.where, f"alert: {problem}", write)
     return command
 
 
