@@ -14,7 +14,7 @@ from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.changing import Proposal, confirm_and_apply
 from aisexec_tools.aisctl.entities import Request, connect, require_quorum
 from aisexec_tools.aisctl.files_client import Files
-from aisexec_tools.aisctl.init import TIMING_COMMENT, timing
+from aisexec_tools.aisctl.init import TIMING_COMMENT, timing, timing_note
 from aisexec_tools.aisctl.new_nodes import NewNode, copy_commands, default_key_path, parse_node, start_commands
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.ranges import InRange
@@ -42,6 +42,17 @@ def _without_early_ring(file: CorosyncFile, before: int) -> None:
         output.note(
             f"These keys of section totem suit only three or more nodes, and are removed: {', '.join(keys)}."
         )
+
+
+def _missing_timing(file: CorosyncFile) -> dict[str, int]:
+    """Return the totem keys that `aisctl init` gives three nodes, unless the operator has chosen timeouts.
+
+    The command does not write them, because they must wait for the third node, and harm Pacemaker.
+    """
+    count = len(file.sections("nodelist.node"))
+    keys = timing(count, has_device=bool(file.value("quorum.device", "model")))
+    is_chosen = any(file.items("totem", key) for key in (*keys, "consensus"))
+    return keys if count == 3 and file.value("quorum", "provider") and not is_chosen else {}
 
 
 def _indented(lines: Iterable[str]) -> list[str]:
@@ -113,7 +124,15 @@ def add(word: str, nodeid: int | None) -> int:
     steps += [f"Install aisexec and the services' programs on {node.name}, and copy the files to it:"]
     start = start_commands()
     steps += [*_indented(copies), f"Then run this on {node.name}:", *_indented(start)]
-    document |= {"added": node.name, "scripts": scripts, "next_steps": [*copies, *start]}
+    if keys := _missing_timing(file):
+        steps += [
+            "",
+            "The cluster still has the timeouts of two nodes, so it pauses for seconds when a node fails.",
+            f"When {node.name} has joined, add these lines to section totem, and run `aisctl config apply`:",
+            *_indented(f"{key}: {value}" for key, value in keys.items()),
+            timing_note(keys),
+        ]
+    document |= {"added": node.name, "scripts": scripts, "next_steps": [*copies, *start], "totem": keys}
     output.result(document, "\n".join([text, *steps]))
     return output.OK
 

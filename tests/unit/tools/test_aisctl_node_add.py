@@ -1,12 +1,16 @@
-"""`aisctl node add` names the scripts that the new node needs."""
+"""`aisctl node add` names the scripts that the new node needs, and the timeouts of three nodes."""
 
 from __future__ import annotations
 
 import os
+import re
 from contextlib import nullcontext
 from types import SimpleNamespace
 
+import pytest
+
 from aisexec_tools.aisctl import membership, scripts
+from aisexec_tools.aisctl.init import configuration
 from aisexec_tools.aisctl.main import main
 from aisexec_tools.aisctl.new_nodes import copy_commands, parse_node
 from aisexec_tools.aisctl.scripts import own_scripts
@@ -78,3 +82,30 @@ def test_packaged_shared_and_other_files_are_left_out(tmp_path):
         agent = ocf:heartbeat:pgsql
     """
     assert own_scripts([text]) == []
+
+
+def keys_of(text):
+    return re.findall(r"^    (?:early_token|lease|token|token_coefficient): \d+$", text, re.M)
+
+
+@pytest.mark.parametrize(
+    ("count", "device", "own_key", "is_printed"),
+    [
+        (2, None, "", True),
+        (2, "witness", "", True),
+        (2, None, "token: 10000", False),
+        (1, None, "", False),
+        (3, None, "", False),
+    ],
+)
+def test_third_node_brings_the_timeouts_of_init(monkeypatch, capsys, count, device, own_key, is_printed):
+    nodes = [parse_node(f"node{number}=192.0.2.{number}") for number in range(1, count + 2)]
+    before, after = (configuration("shop", one, takeover=False, device=device) for one in (nodes[:-1], nodes))
+    texts = {"corosync.conf": before.replace("totem {", f"totem {{\n{own_key}"), "amf.conf": None}
+    state = SimpleNamespace(files=texts.items(), path="/missing/corosync.conf")
+    monkeypatch.setattr(membership, "Files", lambda: nullcontext(SimpleNamespace(state=lambda: state)))
+    monkeypatch.setattr(membership, "confirm_and_apply", lambda *_: ({}, "Applied."))
+    assert main(["node", "add", f"{nodes[-1].name}={nodes[-1].addresses[0]}", "--yes"]) == 0
+    printed = keys_of(capsys.readouterr().out)
+    assert bool(printed) == is_printed
+    assert printed in ([], keys_of(after))
