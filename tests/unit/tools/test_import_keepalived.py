@@ -662,3 +662,20 @@ def test_peer_may_have_a_prefix_length(peer: str) -> None:
     with_prefix = EVERYTHING.replace(" 192.0.2.2\n", f" {peer}\n")
     assert with_prefix != EVERYTHING
     assert blocks(imported(with_prefix)) == blocks(imported(EVERYTHING))
+
+
+@pytest.mark.parametrize(
+    ("address", "of_server", "of_real_server", "subject"),
+    [
+        ("192.0.2.10 3306", "", "notify_down /usr/local/bin/stop-keepalived", "service web"),
+        ("192.0.2.10 3306", "quorum_down /usr/local/bin/stop-keepalived", "", "service web"),
+        ("fwmark 1", "", "notify_down /usr/local/bin/stop-keepalived", "the service"),
+        ("192.0.2.10 3306", "", "", ""),
+    ],
+)
+def test_report_names_the_lost_check_of_a_virtual_server(address, of_server, of_real_server, subject):
+    real_server = f"real_server 192.0.2.1 3306 {{\n{of_real_server}\nTCP_CHECK {{\nconnect_timeout 3\n}}\n}}"
+    result = imported(f"{instance()}virtual_server {address} {{\n{of_server}\n{real_server}\n}}")
+    (check,) = (one for one in result.remarks if one.what == "TCP_CHECK")
+    assert (f"{subject} now lacks this health check" in check.reason) == bool(subject)
+    assert not result.left_out

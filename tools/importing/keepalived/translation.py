@@ -10,6 +10,7 @@ from aisexec_tools.importing.keepalived import keywords
 from aisexec_tools.importing.keepalived.instances import Converter, Service
 from aisexec_tools.importing.keepalived.statements import Statement, parse
 from aisexec_tools.importing.keepalived.trackers import DEFINITIONS
+from aisexec_tools.importing.keepalived.virtual_servers import report_lost_checks
 from aisexec_tools.importing.keepalived.writing import body, with_report
 from aisexec_tools.importing.reading import UnreadableError
 from aisexec_tools.importing.translation.draft import Draft
@@ -46,6 +47,7 @@ def import_keepalived(text: str, file: str) -> Result:
     for service in services:
         converter.fill(service)
     converter.trackers.account_for_unused()
+    report_lost_checks(root, services)
     for one in (one for one in root.subtree() if one.condition):
         if one.tag not in _MAY_VARY and one.outcome in (Outcome.CONVERTED, Outcome.DIFFERENT):
             one.refuse(f"it depends on the node ({one.condition}), but amf.conf is the same on all nodes")
