@@ -15,7 +15,13 @@ from aisexec_tools.aisctl.changing import Proposal, confirm_and_apply
 from aisexec_tools.aisctl.entities import Request, connect, require_quorum
 from aisexec_tools.aisctl.files_client import Files
 from aisexec_tools.aisctl.init import TIMING_COMMENT, timing, timing_note
-from aisexec_tools.aisctl.new_nodes import NewNode, copy_commands, default_key_path, parse_node, start_commands
+from aisexec_tools.aisctl.new_nodes import (
+    NewNode,
+    copy_commands,
+    default_key_path,
+    parse_node,
+    start_commands,
+)
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.ranges import InRange
 from aisexec_tools.aisctl.scripts import own_scripts
