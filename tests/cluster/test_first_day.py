@@ -100,7 +100,8 @@ def test_only_the_owner_of_a_development_node_applies_a_file(machine: Machine) -
     machine.run(f"{aisctl} config apply --yes amf.conf", "alice")
     wait_for_web(machine, aisctl, "alice")
     assert machine.path("/tmp/node/amf.conf").read_text() == WEB
-    assert re.search(r"\bweb\b", machine.run(f"{aisctl} rehearse --seeds 1 --jobs 1", "alice"))
+    report = machine.run(f"{aisctl} rehearse --seeds 1 --jobs 1", "alice", status=1)
+    assert "web does not recover\n  when node1 dies" in report
 
     machine.run("chmod 755 /tmp/node")
     machine.write("/tmp/node/uidgid.d/bob", "uidgid {\n uid: bob\n}\n")
@@ -116,9 +117,11 @@ def test_user_of_any_other_daemon_applies_no_file(machine: Machine) -> None:
     machine.write("/tmp/amf.conf", WEB)
     machine.write("/etc/corosync/uidgid.d/alice", "uidgid {\n uid: alice\n}\n")
     machine.run("chown -R alice /etc/corosync /var/lib/corosync")
-    machine.start("aisexec -f -l /tmp/pid", "alice")
-    wait_until(lambda: machine.start("aisctl status", "alice").wait() == 0, START_TIMEOUT, "alice connects")
-    machine.run("aisctl config apply --yes amf.conf", "alice", status=77)
+    machine.run("sed -i 's/to_stderr: no/to_stderr: yes/' /etc/corosync/corosync.conf")
+    private = "env AISEXEC_SOCKET_DIR=/var/lib/corosync"
+    machine.start(f"{private} aisexec -f -p -l /tmp/pid", "alice").expect("Membership change complete")
+    machine.run(f"{private} aisctl status --wait", "alice")
+    machine.run(f"{private} aisctl config apply --yes amf.conf", "alice", status=77)
 
 
 def test_old_amf_conf_is_named_and_backed_up_and_can_be_moved(machine: Machine) -> None:
