@@ -30,6 +30,12 @@ _AT_BOOT: Final = (
 )  # fmt: skip
 """The units that count as started at boot without a question to systemd."""
 
+INIT_SCRIPTS: Final = "/etc/init.d"
+GENERATORS: Final = tuple(
+    f"{prefix}/systemd/system-generators" for prefix in ("/run", "/etc", "/usr/local/lib", "/usr/lib", "/lib")
+)
+"""The directories of systemd.generator(7)."""
+
 AppearsLater = Callable[[str, Prerequisite], bool]
 """Returns True if what comes before a prerequisite may provide a path."""
 
@@ -100,6 +106,8 @@ class UnitInspection:
         yield from _check_load_state(unit, "masked" if self._files.is_masked(unit) else definition.load_state)
         if definition.is_outdated or not definition.load_state:
             yield from self._check_files(unit, wanted, appears_later)
+        if definition.load_state == "not-found" and not self.directories.has_file(unit):
+            yield from _check_init_script(unit)
         if definition.load_state != "loaded":
             return
         for name, other in self._definitions(_dependencies(definition)).items():
@@ -151,6 +159,17 @@ def _check_load_state(unit: str, load_state: str) -> Iterator[Unmet]:
         yield Unmet(f"{unit} is masked", f"run `systemctl unmask {unit}`")
     if load_state == "bad-setting":
         yield Unmet(f"{unit} has a bad setting", f"correct what `systemctl status {unit}` shows")
+
+
+def _check_init_script(unit: str) -> Iterator[Unmet]:
+    """Refuse a script from which no generator can make a unit. systemd 260 has removed its own."""
+    from glob import glob  # imported late, because few units get here
+
+    script = f"{INIT_SCRIPTS}/{unit.removesuffix('.service')}"
+    if os.path.exists(script) and not any(glob(f"{place}/*sysv*") for place in GENERATORS):
+        problem = f"there is no unit {unit} on this node, whose systemd does not run {script}"
+        # The start checks leave it out, because the service may still run from before systemd's upgrade.
+        yield Unmet(problem, "write a unit file for it", refuses=True, is_guess=True)
 
 
 def _check_settings(

@@ -18,6 +18,7 @@ class Systemd:
     """Shows the same properties for each service. Commands after the first `answers` time out."""
 
     def __init__(self):
+        self.load_state = "loaded"
         self.properties = ""
         self.answers = 1000
         self.commands = 0
@@ -29,7 +30,7 @@ class Systemd:
             self.now += unit_queries.SHOW_TIMEOUT
             return ""
         units = command[command.index("--") + 1 :]
-        return "\n\n".join(f"LoadState=loaded\nActiveState=active{self.properties}" for _ in units)
+        return "\n\n".join(f"LoadState={self.load_state}\nActiveState=active{self.properties}" for _ in units)
 
 
 @pytest.fixture
@@ -87,3 +88,24 @@ def test_links_show_a_start_at_boot_without_a_command(systemd, tmp_path):
     (tmp_path / "multi-user.target.wants/shop.target").mkdir(parents=True)
     assert UnitInspection(asked_max=0).started_at_boot("app.service") == "app.service"
     assert systemd.commands == 0
+
+
+@pytest.mark.parametrize(
+    ("other_file", "answers", "is_refused"),
+    [
+        ("unrelated", 9, True),
+        ("unrelated", 0, False),
+        ("systemd-sysv-generator", 9, False),
+        ("app0.service", 9, False),
+    ],
+)
+def test_init_script_is_refused_only_if_nothing_can_give_it_a_unit(
+    systemd, tmp_path, monkeypatch, other_file, answers, is_refused
+):
+    monkeypatch.setattr(unit_inspection, "INIT_SCRIPTS", str(tmp_path))
+    monkeypatch.setattr(unit_inspection, "GENERATORS", [str(tmp_path)])
+    systemd.load_state, systemd.answers = "not-found", answers
+    for name in ("app0", other_file):
+        (tmp_path / name).touch()
+    refusal = f"there is no unit app0.service on this node, whose systemd does not run {tmp_path}/app0"
+    assert problems(UnitInspection()) == [refusal] * is_refused

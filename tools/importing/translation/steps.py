@@ -140,7 +140,10 @@ def _unit(primitive: Primitive) -> Step:
     if primitive.standard == "lsb":
         # The unit that systemd generates from a script stays active when the daemon dies.
         step.options.append(("check", f"/etc/init.d/{name} status"))
-        primitive.element.differ("systemd starts and stops the script, through the unit that it generates")
+        primitive.element.differ(
+            "systemd starts and stops the script, through the unit that it generates; from systemd 260, you"
+            " must write that unit"
+        )
     elif primitive.standard == "service":
         primitive.element.differ("the systemd unit is used, even if there is an LSB script of that name")
     return step
