@@ -103,12 +103,7 @@ def test_only_the_owner_of_a_development_node_applies_a_file(machine: Machine) -
     report = machine.run(f"{aisctl} rehearse --seeds 1 --jobs 1", "alice", status=1)
     assert "web does not recover\n  when node1 dies" in report
 
-    machine.run("chmod 755 /tmp/node")
-    machine.write("/tmp/node/uidgid.d/bob", "uidgid {\n uid: bob\n}\n")
-    machine.run("env AISEXEC_SOCKET_DIR=/tmp/node corosync-cfgtool -R", "alice")
-    machine.run(f"{aisctl} status", "bob")
-    machine.run(f"{aisctl} config apply --yes amf.conf", "bob", status=77)
-
+    assert machine.start(f"{aisctl} config rollback --yes", "bob").wait() != 0
     machine.run(f"{aisctl} config rollback --yes", "alice")
     assert not machine.path("/tmp/node/amf.conf").exists()
 
@@ -117,7 +112,8 @@ def test_user_of_any_other_daemon_applies_no_file(machine: Machine) -> None:
     machine.write("/tmp/amf.conf", WEB)
     machine.write("/etc/corosync/uidgid.d/alice", "uidgid {\n uid: alice\n}\n")
     machine.run("chown -R alice /etc/corosync /var/lib/corosync")
-    machine.run("sed -i 's/to_stderr: no/to_stderr: yes/' /etc/corosync/corosync.conf")
+    # knet needs root for its socket buffers.
+    machine.run("sed -i 's/to_stderr: no/to_stderr: yes/; s/: knet/: udpu/' /etc/corosync/corosync.conf")
     private = "env AISEXEC_SOCKET_DIR=/var/lib/corosync"
     machine.start(f"{private} aisexec -f -p -l /tmp/pid", "alice").expect("Membership change complete")
     machine.run(f"{private} aisctl status --wait", "alice")

@@ -19,6 +19,7 @@ from aisexec.services.configuration.distribution.messages import (
     Commit,
     Copy,
     File,
+    Query,
     Result,
     Revision,
 )
@@ -140,6 +141,19 @@ def test_daemons_take_files_only_from_root_and_only_with_encryption(monkeypatch)
     for handler in sender.requests().values():
         handler.handler(Client(1, 1, uid=1000, gid=0), data)
     assert [RESPONSE_HEADER.unpack(one).error for one in answers] == [CsError.ACCESS] * len(codec.REQUESTS)
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize(("uid", "error"), [(0, CsError.OK), (1000, CsError.OK), (1001, CsError.ACCESS)])
+def test_development_node_also_answers_its_owner(monkeypatch, uid, error):
+    cluster = make()
+    started(cluster)
+    engine, answers = service(cluster.node("alpha")), []
+    engine.context.machine.owner = 1000
+    monkeypatch.setattr(engine.context, "respond", lambda client, message: answers.append(message))
+    query = engine.requests()[codec.REQUESTS.index(Query)]
+    query.handler(Client(1, 1, uid=uid, gid=1000), bytes(REQUEST_HEADER.size) + codec.pack(Query()))
+    assert [RESPONSE_HEADER.unpack(one).error for one in answers] == [error]
 
 
 class Step(NamedTuple):
