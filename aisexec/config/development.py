@@ -10,7 +10,6 @@ from typing import Final
 
 from aisexec.config.amf.load import PATH_VARIABLES as AMF_PATH_VARIABLES
 from aisexec.config.machine import KEY_VARIABLES
-from aisexec_ipc.addresses import socket_directory
 
 CONFIG_FILE: Final = "aisexec-dev.conf"
 KEY_BYTES: Final = 256
@@ -64,15 +63,6 @@ def write_configuration(directory: Path, addresses: Sequence[str], port: int, to
     path = directory / CONFIG_FILE
     path.write_text(_TEXT.format(token=token_ms, port=port, nodes=nodes, uid=os.getuid()))
     return path
-
-
-def selected_configuration() -> str | None:
-    """Return the main file of the development node that AISEXEC_SOCKET_DIR selects, or None."""
-    directory = socket_directory()
-    if directory is None:
-        return None
-    path = os.path.join(directory, CONFIG_FILE)
-    return path if os.path.exists(path) else None
 
 
 def provide_key(directory: Path) -> dict[str, str]:

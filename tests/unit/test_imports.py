@@ -117,6 +117,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     # It also asks cmap whether the daemon is catching up, or has reloaded.
     "aisexec_tools.gateway.daemon_key": {"aisexec_ipc.kv", "aisexec_ipc.waiting", "libais"},
     # This command runs the simulator.
+    "aisexec_tools.aisctl.dev_node": {"aisexec.config.development", "aisexec_ipc.addresses"},
     "aisexec_tools.aisctl.rehearse": {"aisexec_tools.sim.rehearsal", "aisexec_tools.aisctl"},
     # These commands write the daemon's files, or send them to it.
     **{

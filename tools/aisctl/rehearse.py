@@ -68,7 +68,7 @@ def rehearse(**values: Any) -> int:
       2  an option has an invalid value, or a file has errors
       3  none was found, but the time limit has cut the run short
     """
-    from aisexec.config.development import selected_configuration
+    from aisexec_tools.aisctl.dev_node import selected_configuration
     from aisexec_tools.sim.rehearsal import main
 
     if values["config"] is None:

@@ -19,13 +19,13 @@ from typing import IO, Final
 import click
 
 from aisexec.config.amf.load import amf_path
-from aisexec.config.development import selected_configuration
 from aisexec.config.encoding import unreadable
 from aisexec.config.files import read_file
 from aisexec.config.load import load
 from aisexec.config.paths import config_path
 from aisexec.version import VERSION
 from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.dev_node import selected_configuration
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.redaction import Redactor
 
