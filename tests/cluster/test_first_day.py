@@ -65,10 +65,11 @@ def test_caller_that_reads_the_output_of_the_start_returns(machine: Machine) -> 
     machine.run("sh -c 'out=$(aisexec 2>&1)'")
     wait_for_web(machine)
     assert guard_outputs(machine) == {"/dev/null"}
-    before = oldest(machine, "sleep"), oldest(machine, "aisexec-guard")
+    program, guard = oldest(machine, "sleep"), oldest(machine, "aisexec-guard")
     restart(machine)
     wait_for_web(machine)
-    assert (oldest(machine, "sleep"), oldest(machine, "aisexec-guard")) == before
+    assert oldest(machine, "sleep") == program
+    machine.run(f"test -e /proc/{guard}")  # An adopted guard lacks its name while it executes itself again.
 
 
 @pytest.mark.parametrize("start", ["aisexec -f", "JOURNAL_STREAM=$(stat -c %d:%i /tmp/out) aisexec"])
