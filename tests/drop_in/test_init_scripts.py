@@ -28,7 +28,7 @@ echo '[["unit", ["old.service"]], ["usable unit", ["old.service"]]]' |
 def test_check_refuses_the_script_and_the_running_service_stays_healthy(tmp_path):
     if reason := debian.missing():
         pytest.skip(reason)
-    with closing(Site("12", tmp_path, ["alpha"], package_for("12"), "fresh")) as site:
+    with closing(Site("12", tmp_path, ["alpha"], package_for("12"), "servers")) as site:
         node = site.machines["alpha"]
         node.path("/etc/init.d/old").write_text(SCRIPT)
         node.path("/root/amf.conf").write_text("service old {\nunit = old.service\n}\n")
