@@ -122,6 +122,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "libais",
     },
     # This command runs the simulator.
+    "aisexec_tools.aisctl.dev_node": {"aisexec.config.development", "aisexec_ipc.addresses"},
     "aisexec_tools.aisctl.rehearse": {"aisexec_tools.sim.rehearsal", "aisexec_tools.aisctl"},
     # These commands write the daemon's files, or send them to it.
     **{

@@ -25,6 +25,7 @@ from aisexec.config.load import load
 from aisexec.config.paths import config_path
 from aisexec.version import VERSION
 from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.dev_node import selected_configuration
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.redaction import Redactor
 
@@ -95,7 +96,7 @@ def report(file: str | None) -> None:
 
 def collect(missing: list[str]) -> dict[str, str]:
     """Return the report's files by name, and add to `missing` what could not be collected."""
-    redactor, main_file = Redactor(), config_path()
+    redactor, main_file = Redactor(), config_path(selected_configuration())
     files = {}
     for name, path, without_secrets in (
         ("corosync.conf", main_file, redactor.corosync_conf),
