@@ -7,7 +7,13 @@ from tests.drop_in.year.servers import TIMEOUT
 from tests.harness.reader import Page
 
 CLIENT = f"redis-cli -e --no-auth-warning -a {PASSWORD}"
-SETTINGS = f"bind 0.0.0.0\nrequirepass {PASSWORD}\nmasterauth {PASSWORD}\nappendonly yes\n"
+
+
+def configuration(page):
+    """Return a script with the steps that the recipe has for each server, except its `dpkg-statoverride`."""
+    settings = (page.block("bind 0.0.0.0") + page.command("masterauth ")).replace("PASSWORD", PASSWORD)
+    disable = page.command("systemctl disable --now redis")
+    return f"{disable}\necho '{settings}' >>/etc/redis/redis.conf\n"
 
 
 class Redis(Replicated):
@@ -23,9 +29,7 @@ class Redis(Replicated):
 
     def set_up(self):
         self.page = Page("recipes", self.servers)
-        self.run_everywhere("systemctl disable --now redis-server")
-        self.run_everywhere(f"echo '{SETTINGS}' >>/etc/redis/redis.conf")
-        self.run_everywhere(self.page.block("dpkg-statoverride"))
+        self.run_everywhere(configuration(self.page) + self.page.block("dpkg-statoverride"))
         self.await_health()
         apply(self.servers["alpha"], "amf.conf", Page("replicas", self.servers).block("service db {"))
 

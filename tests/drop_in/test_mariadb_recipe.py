@@ -44,6 +44,18 @@ def shut_down_and_boot(database, order, has_writer):
 class Recipe(SharedCluster):
     database_class = Database
 
+    def test_client_writes_with_the_pages_account_before_and_after_a_move(self, database):
+        """The client runs on the node of a replica, and reaches the primary through the virtual IP."""
+
+        def ask(statements):
+            login = f"mariadb -h {database.address} -u app -pPASSWORD app -N"
+            return database.servers[database.replicas()[0]].run(f'{login} -e "{statements}"')
+
+        database.sql(database.primary(), database.page.block("create database app"))
+        ask("create table words (word text); insert into words values ('before')")
+        database.move(database.primary())
+        assert ask("insert into words values ('after'); select * from words") == "before\nafter\n"
+
     def test_loses_no_row_if_all_servers_crash_together(self, database):
         for _ in range(2):
             database.servers.cut_power(*self.nodes)

@@ -3,9 +3,10 @@
 import pytest
 
 from tests.drop_in.mariadb import Database
-from tests.drop_in.redis_replicas import SETTINGS, Redis
+from tests.drop_in.redis_replicas import Redis, configuration
 from tests.drop_in.year.recipe import apply
 from tests.drop_in.year.servers import PAIR
+from tests.harness.reader import Page
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(900)]
 
@@ -31,8 +32,7 @@ service db {
 
 class Valkey(Redis):
     def set_up(self):
-        self.run_everywhere("systemctl disable --now redis-server")
-        self.run_everywhere(f"echo '{SETTINGS}' >>/etc/redis/redis.conf\n{INSTALL_VALKEY}")
+        self.run_everywhere(configuration(Page("recipes", self.servers)) + INSTALL_VALKEY)
         self.await_health()
         apply(self.servers["alpha"], "amf.conf", VALKEY)
 

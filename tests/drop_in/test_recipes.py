@@ -1,7 +1,7 @@
 """Follows docs/operating/recipes.md with Debian's unchanged servers, and then disturbs them.
 
 All servers share one cluster without fencing, and go through each event together. alpha and beta have a loop
-device each on the image of every disk. The clients run on gamma.
+device each on the image of every disk. The clients run on gamma. Only the page configures the servers.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from typing import NamedTuple
 
@@ -41,8 +41,6 @@ class Client(NamedTuple):
     """Stores $word."""
     read: str
     """Prints all stored words."""
-    grant: str = "true"
-    """Runs once on the active node, and creates the client's account."""
 
 
 SQL = "mariadb --connect-timeout=5 -h $host -u app -pPASSWORD app -Ne"
@@ -51,10 +49,8 @@ SMB = "smbclient //$host/files -U alice%PASSWORD -c"
 CURL = "curl --fail --silent --show-error --max-time 5"
 CLIENTS = {
     "MariaDB": Client(
-        f"{SQL} \"insert into words values ('$word')\"",
+        f"{SQL} \"create table if not exists words (word text); insert into words values ('$word')\"",
         f"{SQL} 'select * from words'",
-        'mariadb -e "create database app; create table app.words (word text);'
-        " grant all on app.* to app identified by 'PASSWORD'\"",
     ),
     "Redis": Client(f"{REDIS} rpush words $word", f"{REDIS} lrange words 0 -1"),
     "Apache": Client('ssh $host "echo $word >>/var/www/html/words"', f"{CURL} http://$host/words"),
@@ -65,12 +61,17 @@ CLIENTS = {
 }
 """The client for each section of the page."""
 
+CLIENT_PACKAGES = "mariadb-client redis-tools curl smbclient"
+INSTALL = "apt-get install --yes --no-install-recommends"
+ARCHIVES = "/var/cache/apt/archives"
+
 
 class Recipe:
     """What one section of the page says."""
 
     def __init__(self, page, title, text):
         self.client = CLIENTS[title]
+        self.before_package = re.findall("Run `(.+?)`. Install", text)
         self.package = re.search("Install `(.+?)`", text)[1]
         self.service = re.search(r"service (\w+) \{", text)[1]
         self.definition = page.block(f"service {self.service} ")
@@ -104,6 +105,10 @@ class Operator:
         self.recipes = [Recipe(self.page, *section) for section in sections]
         self.words = []
 
+    def install(self, machine):
+        for recipe in self.recipes:
+            machine.run("\n".join([*recipe.before_package, f"{INSTALL} {recipe.package}"]), 600)
+
     def configure(self, machine):
         for recipe in self.recipes:
             for path, text in recipe.additions.items():
@@ -117,6 +122,23 @@ class Operator:
         machine.run("\n".join(re.findall(r"systemctl disable --now(?: [\w@-]+\.\w+)+", advice)), TIMEOUT)
         assert "systemctl" not in machine.run(check)
 
+    def set_up(self, attach):
+        """Follow the steps before `aisctl config apply`, and return the loop devices of each server."""
+        with_disks = [recipe for recipe in self.recipes if recipe.device]
+        disks = {node: [attach(node, recipe.device) for recipe in with_disks] for node in self.servers}
+        at_once(self.configure, self.servers)
+        for recipe in with_disks:
+            script = self.page.block("mkfs")
+            self.alpha.run(script.replace("DEVICE", recipe.device).replace("DIRECTORY", recipe.directory))
+        return disks
+
+    def start(self):
+        self.page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes"})
+        self.wait_active(self.alpha)
+        status, output = self.alpha.call("mariadb", TIMEOUT, self.page.block("create database app"))
+        assert status == 0, output
+        self.verify("start", self.alpha)
+
     def type_for_each(self, start, machine):
         line = self.page.command(start)
         for recipe in self.recipes:
@@ -128,11 +150,11 @@ class Operator:
 
     def wait_active(self, machine):
         def is_active():
-            services = json.loads(self.gamma.call("aisctl status --json")[1])["services"]
+            services = json.loads(machine.call("aisctl status --json")[1])["services"]
             is_placed = [service["active"] for service in services] == len(CLIENTS) * [[machine.name]]
             return is_placed and all(service["state"] in ("healthy", "degraded") for service in services)
 
-        wait_until(is_active, TIMEOUT, lambda: self.gamma.call("aisctl status")[1], poll=1.0)
+        wait_until(is_active, TIMEOUT, lambda: machine.call("aisctl status")[1], poll=1.0)
 
     def verify(self, event, active):
         """Assert that each client finds all its data, and can add to it, and that only `active` serves."""
@@ -176,8 +198,7 @@ def site(tmp_path):
     site = Site("12", tmp_path, ("alpha", "beta", "gamma"), package_for("12"), "servers")
     try:
         machines = site.machines.values()
-        install = "apt-get install --yes --no-install-recommends /root/aisexec_*.deb"
-        at_once(lambda machine: machine.run(install, 600), machines)
+        at_once(lambda machine: machine.run(f"{INSTALL} /root/aisexec_*.deb", 600), machines)
         init_cluster(site.machines)
         at_once(lambda machine: machine.run("systemctl enable --now corosync", TIMEOUT), machines)
         yield site
@@ -188,10 +209,39 @@ def site(tmp_path):
 
 
 @pytest.fixture
+def bare_site(tmp_path):
+    """Provide machines without any server. apt finds the packages in the cache of the kind "servers"."""
+    if reason := debian.missing():
+        pytest.skip(reason)
+    shared = {"/media/archives": debian.installed("12", "servers") / ARCHIVES.lstrip("/")}
+    with closing(Site("12", tmp_path, ("alpha", "beta", "gamma"), package_for("12"), shared=shared)) as site:
+        for machine in site.machines.values():
+            machine.run(f"ln -sf /media/archives/*.deb {ARCHIVES}")
+        yield site
+
+
+@pytest.fixture
 def attach(tmp_path):
     """Provide a function that gives a machine a shared disk, and returns its loop device."""
     with ExitStack() as undo:
         yield partial(attach_disk, tmp_path, undo)
+
+
+def test_bare_servers_answer_clients_before_and_after_a_move(attach, bare_site):
+    """gamma is not a node. beta has one more system user, so Debian would give its packages other ids."""
+    operator = Operator(bare_site)
+    alpha, beta = operator.servers
+    beta.run("adduser --system --group other")
+    operator.gamma.run(f"{INSTALL} {CLIENT_PACKAGES}", 600)
+    at_once(lambda machine: machine.run(f"{INSTALL} /root/aisexec_*.deb", 600), operator.servers)
+    init_cluster({"alpha": alpha, "beta": beta})
+    at_once(lambda machine: machine.run("systemctl enable --now corosync", TIMEOUT), operator.servers)
+
+    at_once(operator.install, operator.servers)
+    operator.set_up(attach)
+    operator.start()
+    operator.type_for_each("aisctl service move", alpha)
+    operator.verify("move", beta)
 
 
 def test_clients_find_their_data_on_one_server_only(attach, site):
@@ -200,16 +250,10 @@ def test_clients_find_their_data_on_one_server_only(attach, site):
     for start in ("mv -T", "systemctl start mariadb", "ssh alpha", "systemctl stop mariadb"):
         page.skip(start, "test_mariadb_recipe.py copies the data to a replica")
     with_disks = [recipe for recipe in recipes if recipe.device]
-    disks = {node: [attach(node, recipe.device) for recipe in with_disks] for node in operator.servers}
-    at_once(operator.configure, operator.servers)
-    for recipe in with_disks:
-        alpha.run(page.block("mkfs").replace("DEVICE", recipe.device).replace("DIRECTORY", recipe.directory))
+    disks = operator.set_up(attach)
 
     with operator.never_twice():
-        page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes"})
-        operator.wait_active(alpha)
-        alpha.run("\n".join(recipe.client.grant for recipe in recipes))
-        operator.verify("start", alpha)
+        operator.start()
         assert_stays_healthy(*site.machines.values(), except_for=NO_FENCING)
 
         operator.type_for_each("aisctl service move", alpha)

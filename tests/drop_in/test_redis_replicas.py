@@ -1,4 +1,4 @@
-"""The Redis example in docs/operating/replicas.md, with Debian's redis.conf."""
+"""Follows the recipe for replicated Redis in docs/operating/recipes.md, with Debian's redis.conf."""
 
 import time
 from contextlib import ExitStack
@@ -7,18 +7,17 @@ import pytest
 
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for
+from tests.drop_in.redis_replicas import configuration
 from tests.drop_in.start_checks import assert_stays_healthy
 from tests.drop_in.year.cluster import other
 from tests.drop_in.year.recipe import apply
-from tests.drop_in.year.servers import PAIR, TIMEOUT, Servers
+from tests.drop_in.year.servers import PAIR, SPARE, TIMEOUT, Servers
 from tests.failover import outlets
-from tests.harness.pages import ROOT, blocks
-from tests.harness.reader import init_cluster, with_fencing
+from tests.harness.reader import Page, init_cluster, with_fencing
 from tests.harness.wait import wait_until
 
 ADDRESS = "192.0.2.12"
 CLIENT = f"redis-cli -e --no-auth-warning -a secret -h {ADDRESS}"
-SETTINGS = "bind 0.0.0.0\nrequirepass secret\nmasterauth secret\n"
 REPLICATED_WRITE = f"printf 'set currency EUR\\nwait 1 1000\\n' | {CLIENT} | grep -qx 1"
 WRITER = f"""
 for row in $(seq 100000); do
@@ -42,22 +41,19 @@ def release():
 def servers(tmp_path, release):
     if reason := debian.missing():
         pytest.skip(reason)
-    page = blocks([ROOT / "docs/operating/replicas.md"])
-    (example,) = (block.text for block in page if "ocf:heartbeat:redis" in block.text)
     with ExitStack() as undo:
         servers = Servers(tmp_path, package_for(release), "redis", undo, release=release)
+        page = Page("recipes", servers)
         for name in PAIR:
             servers.install(name)
-            servers[name].run("systemctl disable --now redis-server")
-            with servers[name].path("/etc/redis/redis.conf").open("a") as file:
-                file.write(SETTINGS)
+            servers[name].run(configuration(page) + page.block("dpkg-statoverride"))
         pair = {name: servers[name] for name in PAIR}
         init_cluster(pair, edit=lambda text: with_fencing(text, outlets.NAME))
         for machine in pair.values():
             machine.run("systemctl enable --now corosync")
         alpha = servers["alpha"]
         wait_for(alpha, "aisctl status")
-        apply(alpha, "amf.conf", example)
+        apply(alpha, "amf.conf", Page("replicas", servers).block("service db {"))
         # The agent notices the replica's link up to three seconds late. Until then, the replica is stale.
         wait_for(alpha, f"{REPLICATED_WRITE} && aisctl status")
         yield servers
@@ -78,10 +74,12 @@ def primary_of(servers):
 def test_data_follows_a_move(servers):
     alpha, beta = (servers[name] for name in PAIR)
     assert_stays_healthy(alpha, beta)
-    primary = primary_of(servers)
+    primary, client = primary_of(servers), servers[SPARE]
+    client.run(f"{CLIENT} rpush words before")
     alpha.run(f"aisctl service move db {other(primary)}", TIMEOUT)
     assert primary_of(servers) == other(primary)
-    assert alpha.run(f"{CLIENT} get currency") == "EUR\n"
+    client.run(f"{CLIENT} rpush words after")
+    assert client.run(f"{CLIENT} lrange words 0 -1") == "before\nafter\n"
     assert_stays_healthy(alpha, beta)
     servers.shut_down(primary)
     servers.switch_on(primary)
