@@ -54,6 +54,10 @@ def controller(tmp_path, undo):
 def test_setup_is_healthy_and_repeatable(controller):
     set_up(controller)
     repeat(controller)
+    (active,) = controller.answers()["web"]
+    (standby,) = set(PAIR) - {active}
+    controller.servers[active].run(f"aisctl service move web {standby}", TIMEOUT)
+    assert controller.answers()["web"][-1] == standby
 
 
 @pytest.mark.skipif(not all(map(shutil.which, ("promtool", "curl"))), reason="needs promtool and curl")

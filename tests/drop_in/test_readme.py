@@ -13,12 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.drop_in import debian
-from tests.drop_in.deb import package_for
 from tests.drop_in.debian import DebianMachine
 from tests.drop_in.readers import Site
+from tests.drop_in.web_site import wait_for_answer, web_site
 from tests.harness.pages import ROOT, blocks
-from tests.harness.reader import TIMEOUT, Page
+from tests.harness.reader import TIMEOUT, Page, init_cluster
 from tests.harness.wait import wait_until
 
 pytestmark = [pytest.mark.timeout(3000)]
@@ -52,14 +51,8 @@ def commands(page: Path = ROOT / "README.md") -> list[str]:
 
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[Site]:
-    if reason := debian.missing():
-        pytest.skip(reason)
-    site = Site("12", tmp_path, ["alpha", "beta"], package_for("12"), "nginx")
-    try:
-        Page("installation", site).type_at_once("apt-get install ./aisexec", "alpha beta", keys=YES)
+    with web_site(tmp_path, ["alpha", "beta"]) as site:
         yield site
-    finally:
-        site.close()
 
 
 def wait_for(machine: DebianMachine, command: str, pattern: str) -> None:
@@ -93,12 +86,12 @@ def refusal(machine: DebianMachine, text: str) -> str:
 
 
 def test_quick_start(site: Site) -> None:
-    alpha, beta = site.machines.values()
+    alpha, beta, _ = site.machines.values()
     for machine in (alpha, beta):
         wait_for(machine, "systemctl is-active nginx", "^active")
     type_as_a_reader(alpha, commands())
     wait_for(alpha, "aisctl status", r"web +healthy +alpha +beta")
-    wait_for(beta, "curl --silent --max-time 5 http://192.0.2.10/", "Welcome to nginx")
+    wait_for_answer(site, "alpha")
     assert "nginx" not in beta.run("ps -e -o comm")
 
     # A node other than the one on which the command runs has the unit enabled.
@@ -125,11 +118,23 @@ def test_quick_start(site: Site) -> None:
 
     alpha.run("systemctl stop corosync", TIMEOUT)
     wait_for(beta, "aisctl status", r"web +\w+ +beta")
-    wait_for(alpha, "curl --silent --max-time 5 http://192.0.2.10/", "Welcome to nginx")
+    wait_for_answer(site, "beta")
+
+
+def test_first_service_of_the_manual(site: Site) -> None:
+    page = Page("amf", site)
+    init_cluster({name: site.machines[name] for name in ("alpha", "beta")})
+    Page("installation", site).type_at_once("systemctl enable --now corosync", "alpha beta")
+    page.type("systemctl disable --now nginx", "alpha beta")
+    page.write("service web", "/root/amf.conf", "alpha")
+    page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes"})
+    wait_for_answer(site, "alpha")
+    page.type("aisctl service move web", "alpha")
+    wait_for_answer(site, "beta")
 
 
 def test_printed_steps_add_a_node_that_lacks_the_directory_of_the_key(site: Site) -> None:
-    alpha, beta = site.machines.values()
+    alpha, beta, _ = site.machines.values()
     alpha.run(f"aisctl init alpha={alpha.host.address}")
     alpha.run("mkdir -m 700 /etc/ais; mv /etc/corosync/authkey /etc/ais/; systemctl start corosync")
     wait_for(alpha, "aisctl status", r"\(1 of 1")

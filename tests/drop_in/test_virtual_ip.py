@@ -10,9 +10,10 @@ import pytest
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for
 from tests.drop_in.start_checks import assert_stays_healthy
+from tests.drop_in.web_site import wait_for_answer, web_site
 from tests.drop_in.year import fence_devices
 from tests.drop_in.year.servers import PAIR, SPARE, TIMEOUT, Servers
-from tests.harness.reader import CONFIG, Page
+from tests.harness.reader import CONFIG, NUMBERS, Page
 from tests.harness.wait import wait_until
 
 BOTH = " ".join(PAIR)
@@ -43,7 +44,7 @@ def install(page, servers):
 
 def create_cluster(page, servers):
     page.type("aisctl init", "alpha")
-    page.skip("aisctl init", "tests/cluster/test_pages.py creates the cluster of three servers")
+    page.skip("aisctl init", "another test creates the cluster of three servers")
     page.type("install -m 700", "alpha")
     page.write("#!/bin/sh", PASSWORD_SCRIPT, "alpha")
     with servers["alpha"].path(CONFIG).open("a") as file:
@@ -126,3 +127,20 @@ def test_virtual_ip_survives_a_crash(tmp_path):
         add_takeover_check(page, servers)
         assert servers.fenced == [], "no running server was powered off"
         page.end()
+
+
+@pytest.mark.timeout(3000)  # This includes building the package.
+def test_three_servers_answer_after_the_active_one_is_unplugged(tmp_path):
+    nodes = (*PAIR, SPARE)
+    with web_site(tmp_path, nodes) as site:
+        page = Page("virtual-ip", site)
+        page.type("systemctl disable --now nginx", " ".join(nodes))
+        output = page.type("aisctl init --name shop alpha=192.0.2.1 beta=192.0.2.2 gamma", "alpha")
+        site.machines["alpha"].run("\n".join(re.findall("scp .*", output)))
+        page.type_at_once("systemctl enable --now corosync", " ".join(nodes))
+        page.type("aisctl status --wait", "alpha")
+        page.write("service web {", "/root/amf.conf", "alpha")
+        page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes"})
+        wait_for_answer(site, "alpha")
+        site.network.unplug(NUMBERS["alpha"])
+        wait_for_answer(site, "beta", "gamma")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 import subprocess
@@ -20,6 +19,7 @@ from tests.drop_in.package_root import clean_environment
 from tests.drop_in.playbooks import visitor
 from tests.drop_in.year import fence_devices
 from tests.drop_in.year.servers import TIMEOUT, Servers
+from tests.harness.reader import Page
 from tests.harness.wait import wait_until
 
 HOST_NUMBER = 50
@@ -124,9 +124,9 @@ class Controller:
         machine.run(PREPARE, TIMEOUT)
 
     def write_key(self) -> bytes:
-        key = os.urandom(256)
-        (self.playbooks / "authkey").write_bytes(key)
-        return key
+        command = Page("ansible", self.servers).block("(umask").splitlines()[0]
+        subprocess.run(["sh", "-c", command], cwd=self.playbooks, check=True)
+        return (self.playbooks / "authkey").read_bytes()
 
     def edit(self, name: str, old: str, new: str) -> None:
         file = self.playbooks / name
