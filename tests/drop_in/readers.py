@@ -8,9 +8,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from aisexec_tools.lab import Network
-from tests.drop_in.debian import DebianMachine
+from tests.drop_in.debian import DebianMachine, downloaded
 from tests.harness.cluster import prefix
-from tests.harness.reader import NUMBERS, SUBNET
+from tests.harness.reader import NUMBERS, SUBNET, TIMEOUT
 
 # The manual assumes that root can reach the other nodes by SSH.
 SSH = """\
@@ -20,6 +20,25 @@ cp /root/key.pub /root/.ssh/authorized_keys
 echo 'StrictHostKeyChecking accept-new' >/root/.ssh/config
 chmod 600 /root/.ssh/*
 """
+
+# The machines have no route to Debian, so apt gets a repository of their cache and the files in /srv/mirror.
+MIRROR = """\
+cd /srv/mirror
+find /var/cache/apt/archives -name '*.deb' -exec mv -t . {} +
+for file in *.deb; do
+    dpkg-deb --field "$file"
+    printf 'Filename: ./%s\\nSize: %s\\n' "$file" "$(stat --format=%s "$file")"
+    printf 'SHA256: %.64s\\n\\n' "$(sha256sum "$file")"
+done >Packages
+echo 'deb [trusted=yes] file:/srv/mirror ./' >/etc/apt/sources.list
+apt-get update
+"""
+
+
+def add_mirror(machine: DebianMachine, kind: str, packages: str) -> None:
+    """Let apt install these packages on a Debian 12 machine of that kind. This installs nothing."""
+    shutil.copytree(downloaded("12", kind, packages), machine.path("/srv/mirror"))
+    machine.run(MIRROR, TIMEOUT)
 
 
 def file_name(package: Path) -> str:

@@ -15,7 +15,6 @@ import pytest
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for
 from tests.drop_in.readers import Site
-from tests.drop_in.year.servers import ROUTER
 from tests.harness.pages import PAGES, ROOT, blocks
 from tests.harness.reader import CONFIG, TIMEOUT, Page, commands, init_cluster
 
@@ -37,7 +36,8 @@ ELSEWHERE = {
     "kubernetes": "tests/drop_in/test_kubernetes.py",
     "maintenance": "tests/cluster/test_deployment.py",
     "moving-from-corosync": "tests/drop_in/test_debian.py, test_pcs.py and test_crmsh.py",
-    "postgresql": "tests/drop_in/test_replica.py and test_paf.py",
+    "patroni": "tests/drop_in/test_database_guides.py and test_patroni_*.py",
+    "postgresql": "tests/drop_in/test_database_guides.py, test_replica.py and test_paf.py",
     "programming/application": "tests/cluster/test_example_application.py",
     "programming/c": "tests/cluster/test_quick_start.py",
     "programming/python": "tests/cluster/test_first_program.py",
@@ -262,8 +262,8 @@ def test_quorum_device(site: Site) -> None:
     page.end()
 
 
-def test_two_servers(site: Site) -> None:
-    """These machines have no fence device, so the test uses manual fencing."""
+def test_two_servers_with_manual_fencing(site: Site) -> None:
+    """test_database_guides.py follows the whole page, with a database and a fence device."""
     page = Page("two-servers", site)
     on(site, "alpha beta", "systemctl disable --now corosync-qdevice; systemctl stop corosync")
     on(site, "alpha beta", f"rm {CONFIG} /etc/corosync/authkey")
@@ -294,7 +294,6 @@ def test_two_servers(site: Site) -> None:
     Page("troubleshooting", site).type("aisctl service why db", "beta", see="alpha")
     Page("fencing", site).type_with("aisctl node confirm-off alpha", "beta", {"alpha": "alpha --yes"})
     on(site, "beta", "until aisctl service list | grep -q 'degraded *beta'; do sleep 1; done")
-    page.end()
 
 
 @pytest.mark.parametrize("release", ["12", "13"])
@@ -314,41 +313,6 @@ def test_cluster_setup_with_pcs(release: str, tmp_path: Path) -> None:
         page.type("pcs cluster setup", "alpha")
         Page("installation", site).type("corosync-quorumtool", SERVERS, see=THREE)
         Page("coming-from-pacemaker", site).type("systemctl disable --now pacemaker", SERVERS)
-    finally:
-        site.close()
-
-
-@pytest.mark.parametrize("release", ["12", "13"])
-def test_patroni(release: str, tmp_path: Path) -> None:
-    """This tests the package and the units. test_patroni_*.py have the failures and the adoption."""
-    if reason := debian.missing():
-        pytest.skip(reason)
-    both, members = "alpha beta", "patronictl -c /etc/patroni/config.yml list"
-    site = Site(release, tmp_path, both.split(), package_for(release), "patroni")
-    try:
-        site.network.add_host(ROUTER)
-        page = Page("patroni", site)
-        Page("installation", site).type_at_once("apt-get install ./aisexec", both, keys=YES)
-        on(site, both, page.block("apt-get install") + page.block("systemctl disable"))
-        if release == "12":
-            on(site, both, page.block("python3 -m venv"))
-        init_cluster(site.machines, Page("two-servers", site).command("aisctl init --name"))
-        Page("two-servers", site).type_at_once("systemctl enable --now corosync", both)
-        Page("quorum", site).type("corosync-quorumtool", both, see="Nodes:            2")
-        page.add_to_copy(page.block("kv {"), "alpha")
-        on(site, "alpha", "aisctl config apply --yes /root/corosync.conf")
-        for name, machine in site.machines.items():
-            config = page.block("scope:").replace("alpha", name)
-            config = config.replace("192.0.2.1:", f"{machine.host.address}:")
-            config = config.replace("VERSION", machine.run("ls /usr/lib/postgresql").strip())
-            machine.path("/etc/patroni/config.yml").write_text(config)
-            machine.run("chown postgres /etc/patroni/config.yml; chmod 600 /etc/patroni/config.yml")
-
-        page.type_at_once("systemctl enable --now corosync aisexec-gateway", both)
-        page.write("node_check public", "/root/amf.conf", "alpha")
-        page.type_with("aisctl config apply amf.conf", "alpha", {"apply": "apply --yes"})
-        page.type(members, "beta", see="Sync Standby")
-        page.type("aisctl status", "beta", see=": healthy")
     finally:
         site.close()
 

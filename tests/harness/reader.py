@@ -143,6 +143,17 @@ class Page:
             command = command.replace(word, value)
         return self._type(command, on)
 
+    def run_block(self, words: str, on: str, values: Mapping[str, str] | None = None, keys: str = "") -> str:
+        """Run the first code block that has these words, with its placeholders replaced by `values`."""
+        found = [block for block in self.blocks if words in block.text]
+        assert found, f"{self.path} has no code block with {words!r}"
+        self.left = [command for command in self.left if command not in commands(found[0])]
+        script = found[0].text
+        for word, value in (values or {}).items():
+            assert word in script, script
+            script = script.replace(word, value)
+        return self._type(script, on, keys=keys)
+
     def _type(self, command: str, on: str, see: str = "", keys: str = "", never_exits: bool = False) -> str:
         if never_exits:
             command = f"TERM=xterm timeout {RUN_TIME} {command.partition('#')[0]} || [ $? = 124 ]"

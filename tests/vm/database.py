@@ -39,6 +39,10 @@ class Database:
         """Follow the page, with a fence device."""
         lab, (alpha, _) = self.lab, self.lab.guests
         lab.write("/etc/corosync/corosync.conf", cluster_with_fencing())
+        lab.run("systemctl enable --now corosync")
+        alpha.wait_for("aisctl status")
+        version = alpha.run("ls /etc/postgresql").strip()
+        self._prepare_postgresql(version)
         lab.run(replaced(example("storage", "apt-get"), "apt-get install", "dpkg-query --show"))
         lab.write("/etc/drbd.d/global_common.conf", SLOW_DRBD)
         resource = replaced(example("storage", "resource r0"), "/dev/disk/by-id/scsi-a", DATA_DISK)
@@ -47,15 +51,29 @@ class Database:
         lab.run(example("storage", "drbdadm create-md"))
         alpha.run(example("storage", "mkfs.ext4"), 2 * TIMEOUT)
         lab.run(example("storage", "drbdadm down"))
-        version = alpha.run("ls /etc/postgresql").strip()
-        settings = f"/etc/postgresql/{version}/main"
-        lab.write(f"{settings}/conf.d/listen.conf", example("storage", "listen_addresses"))
-        lab.run(f"echo 'host all postgres 192.0.2.254/32 trust' >>{settings}/pg_hba.conf")
         service = replaced(example("storage", "service db"), "standby = all", f"standby = all\n{SLOW_AGENT}")
         service = replaced(service, "@15-main.service", f"@{version}-main.service\n{SLOW_UNIT}")
-        lab.write(AMF_CONF, service)
-        lab.run(example("storage", "aisctl config check") + "sync")
+        lab.write("/root/amf.conf", service)
+        alpha.run("aisctl config apply --yes /root/amf.conf", 2 * TIMEOUT)
+        lab.run("sync")
         self.find_active()
+
+    def _prepare_postgresql(self, version: str) -> None:
+        """Follow two-servers.md after its installation, because the guests have the package and its user."""
+        lab, (alpha, _) = self.lab, self.lab.guests
+        lab.run(f"systemctl start postgresql@{version}-main")  # as Debian's package does
+        settings = example("two-servers", "pg_conftool").partition("apt-get install postgresql\n")[2]
+        lab.run(replaced(settings, "15", version))
+        alpha.run(example("two-servers", "runuser"))
+        lab.run(replaced(example("two-servers", "systemctl disable"), "15", version))
+        # PostgresWriter cannot send a password. This rule does not admit the client of `write_as_reader`.
+        rule = "host all postgres 192.0.2.254/32 trust"
+        lab.run(f"sed -i '1i {rule}' /etc/postgresql/{version}/main/pg_hba.conf")
+
+    def write_as_reader(self) -> str:
+        """Run the manual's client on the standby, and return the table that it prints."""
+        command = replaced(example("two-servers", "psql -h"), "192.0.2.10", VIRTUAL_IP)
+        return self.standby.run(f"PGPASSWORD=CHANGE-ME {command}")
 
     def use_self_fencing(self) -> None:
         """Replace the fence device by a quorum device on the host and a watchdog."""

@@ -36,8 +36,10 @@ def db(servers):
 
 
 def test_move(db):
+    assert "(1 row)" in db.write_as_reader()
     db.active.run(f"aisctl service move db {db.standby} --timeout {TIMEOUT}")
     db.check_failover()
+    assert "(2 rows)" in db.write_as_reader()
     assert db.lab.power.fenced == []
 
 

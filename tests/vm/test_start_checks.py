@@ -12,10 +12,7 @@ VOLUME_GROUP_DISK, NFS_DISK = f"{SHARED_DISK}1", f"{SHARED_DISK}2"
 SYSTEM_ID = """sed -i 's/# system_id_source = "none"/system_id_source = "uname"/' /etc/lvm/lvm.conf"""
 CREATE = f"""
 printf ',300M\\n,300M\\n' | sfdisk --quiet {SHARED_DISK}
-vgcreate --setautoactivation n shared {VOLUME_GROUP_DISK}
-lvcreate --name files --size 100M shared
-mkfs.ext4 -q /dev/shared/files
-vgchange --activate n shared
+{replaced(example("storage", "vgcreate"), "/dev/disk/by-id/scsi-files", VOLUME_GROUP_DISK)}
 mkfs.ext4 -q {NFS_DISK}
 mount {NFS_DISK} /srv/nfs
 mkdir /srv/nfs/data

@@ -26,9 +26,9 @@ CLIENT_TABLE = "create user shop; create table numbers (n int); grant all on num
 
 
 def initdb_options(page: Path) -> str:
-    """Return the options of the page's `initdb` command, without the one that asks for a password."""
-    options: str = re.findall(r"`initdb ([^`]+)`", page.read_text())[0]
-    return options.removesuffix(" --pwprompt")
+    """Return the options of the page's `initdb` command, without its directory and the password prompt."""
+    options: str = re.findall(r"(--data-checksums .*?) --pwprompt", page.read_text())[0]
+    return options
 
 
 class Recipe(ABC):
