@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from aisexec_tools.lab import Network
-from tests.drop_in.debian import DebianMachine, downloaded
+from tests.drop_in.debian import DebianMachine
 from tests.harness.cluster import prefix
 from tests.harness.reader import NUMBERS, SUBNET, TIMEOUT
 
@@ -35,9 +35,9 @@ apt-get update
 """
 
 
-def add_mirror(machine: DebianMachine, kind: str, packages: str) -> None:
-    """Let apt install these packages on a Debian 12 machine of that kind. This installs nothing."""
-    shutil.copytree(downloaded("12", kind, packages), machine.path("/srv/mirror"))
+def add_mirror(machine: DebianMachine, packages: Path) -> None:
+    """Let apt install the packages in a directory of `debian.downloaded`. This installs nothing."""
+    shutil.copytree(packages, machine.path("/srv/mirror"))
     machine.run(MIRROR, TIMEOUT)
 
 

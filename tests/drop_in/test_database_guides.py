@@ -44,7 +44,8 @@ def undo():
 def fresh_servers(directory, undo):
     """Return two servers with only aisexec installed, and a client with psql."""
     servers = Servers(directory, package_for("12"), "fresh", undo)
-    at_once(lambda name: add_mirror(servers[name], "fresh", PACKAGES), servers.machines)
+    packages = debian.downloaded("12", "fresh", PACKAGES)
+    at_once(lambda name: add_mirror(servers[name], packages), servers.machines)
     servers[SPARE].run("apt-get install --yes postgresql-client", TIMEOUT)
     Page("installation", servers).type_at_once("apt-get install ./aisexec", BOTH, keys=YES)
     return servers

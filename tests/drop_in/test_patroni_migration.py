@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from tests.drop_in import debian
 from tests.drop_in.readers import add_mirror
 from tests.drop_in.replicated import at_once
 from tests.drop_in.year import checks
@@ -42,8 +43,9 @@ class RecipeWithEtcd(PatroniRecipe):
 
     def prepare(self, machine):
         machine.run(self.block("install -d"))
-        add_mirror(machine, self.name, "etcd-server")
-        machine.path("/etc/default/etcd").write_text(ETCD.format(name=machine.name, address=machine.host.address))
+        add_mirror(machine, debian.downloaded("12", self.name, "etcd-server"))
+        settings = ETCD.format(name=machine.name, address=machine.host.address)
+        machine.path("/etc/default/etcd").write_text(settings)
         self.write_config(machine)
         text = machine.path(CONFIG).read_text().replace(self.store_section(), ETCD_SECTION)
         text = text.replace("0.0.0.0:8008", f"{machine.host.address}:8008")
@@ -127,7 +129,8 @@ def move_off_etcd(cluster, page, primary):
     def patronictl(start, arguments=""):
         return cluster.run(primary, f"{page.command(start)} {arguments}".replace("patronictl", PATRONICTL))
 
-    cluster.apply(primary, "corosync.conf", cluster.installed(primary, "corosync.conf") + recipe.block("kv {"))
+    config = cluster.installed(primary, "corosync.conf")
+    cluster.apply(primary, "corosync.conf", config + recipe.block("kv {"))
     timeouts = re.findall(r"(ttl|loop_wait|retry_timeout): (\d+)", recipe.block("scope:"))
     options = " ".join(f"--set {name}={seconds}" for name, seconds in timeouts)
     patronictl("patronictl edit-config", f"--force {options}")
