@@ -21,10 +21,9 @@ echo 'StrictHostKeyChecking accept-new' >/root/.ssh/config
 chmod 600 /root/.ssh/*
 """
 
-# The machines have no route to Debian, so apt gets a repository of their cache and the files in /srv/mirror.
+# The machines have no route to Debian, so apt gets a repository of the files in /srv/mirror.
 MIRROR = """\
 cd /srv/mirror
-find /var/cache/apt/archives -name '*.deb' -exec mv -t . {} +
 for file in *.deb; do
     dpkg-deb --field "$file"
     printf 'Filename: ./%s\\nSize: %s\\n' "$file" "$(stat --format=%s "$file")"
