@@ -55,7 +55,8 @@ class RecipeWithEtcd(PatroniRecipe):
         return re.search(r"etcd3:\n(  .*\n)+", self.block("scope:"))[0]
 
     def start_database(self, first, second):
-        script = "apt-get install --yes etcd-server; systemctl enable --now patroni"
+        script = "apt-get install --yes -o Dpkg::Options::=--force-confold etcd-server"
+        script += "; systemctl enable --now patroni"
         at_once(lambda machine: machine.run(script, TIMEOUT), (first, second))
         create_table(first, second)
 
