@@ -8,13 +8,13 @@ from dataclasses import dataclass, field, replace
 
 from aisexec.config.amf.grammar import Block
 from aisexec.config.amf.grammar import parse as parse_amf
-from aisexec.config.amf.load import amf_path, read_amf
+from aisexec.config.amf.load import amf_path, is_old_path, read_amf
 from aisexec.config.checks import check_sections, check_values
 from aisexec.config.files import advice_for, read_file
 from aisexec.config.gateway import check_gateway
 from aisexec.config.grammar import Section, parse
 from aisexec.config.old_form import translate
-from aisexec.config.paths import DEFAULT_PATH, config_path, is_in_openais_directory
+from aisexec.config.paths import DEFAULT_PATH, admits_ais, config_path, is_in_openais_directory
 from aisexec.config.problems import Problem, Problems, Where, exit_code_of
 from aisexec.config.schema import Values, validate
 from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF
@@ -24,6 +24,9 @@ from aisexec.exit_codes import ExitCode
 PARSER_VARIABLES = ("COROSYNC_DEFAULT_CONFIG_IFACE", "OPENAIS_DEFAULT_CONFIG_IFACE")
 OWN_PARSERS = ("", "corosync_parser", "aisparser")
 """Parser module names of older versions that select the corosync.conf grammar."""
+
+OLD_PATH_CAUSE = "this node uses this file for its services, because /etc/corosync has no amf.conf"
+OLD_PATH_ADVICE = "move it there, and run `corosync-cfgtool -R`"
 
 
 @dataclass(slots=True)
@@ -43,6 +46,8 @@ class Loaded:
     """False if the main file could not be read or parsed, in which case no further checks run."""
     texts: dict[str, str] = field(default_factory=dict, repr=False)
     """The text of corosync.conf and amf.conf as they were read, by name."""
+    path_warning: str = ""
+    """The warning for the status if amf.conf is not where an operator would look."""
 
     @property
     def errors(self) -> list[Problem]:
@@ -110,13 +115,14 @@ def load(
     translate(root, reading)
     values, wrong = validate(root)
     admitted = UidGid()
-    amf = None
+    amf, path_warning = None, ""
     if data is not None:
         reading.found.extend(wrong.found)
         from_sections(root, admitted, reading)
         from_directory(os.path.join(os.path.dirname(file) or ".", "uidgid.d"), admitted, reading)
-        if is_in_openais_directory(file):
+        if admits_ais(file, environ):
             admit_ais(admitted)
+        if is_in_openais_directory(file):
             from_directory(os.path.join(os.path.dirname(DEFAULT_PATH), "uidgid.d"), admitted, reading)
         problems.found.extend(_early(problem) for problem in reading.found)
         check_sections(root, problems)
@@ -126,11 +132,15 @@ def load(
         if AMF_CONF not in contents and (path := amf_path(file, environ)) is not None:
             contents[AMF_CONF] = read_amf(path, problems if is_enabled else Problems())
         if is_enabled and (services := contents.get(AMF_CONF)) is not None:
-            amf = parse_amf(services, file_paths(file, environ)[AMF_CONF], problems)
+            path = file_paths(file, environ)[AMF_CONF]
+            amf = parse_amf(services, path, problems)
+            if is_old_path(path, file, environ):
+                problems.warning(Where(path), OLD_PATH_CAUSE, OLD_PATH_ADVICE)
+                path_warning = f"{path}: {OLD_PATH_CAUSE}; {OLD_PATH_ADVICE}."
     texts = {
         name: as_text(one) for name, one in (contents | {COROSYNC_CONF: data}).items() if one is not None
     }
-    return Loaded(file, root, values, admitted, amf, problems, data is not None, texts)
+    return Loaded(file, root, values, admitted, amf, problems, data is not None, texts, path_warning)
 
 
 def _early(problem: Problem) -> Problem:
@@ -143,5 +153,7 @@ def _read(path: str, problems: Problems) -> bytes | None:
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
         advice = advice_for(error, "use -c FILE to select another file")
+        if path == DEFAULT_PATH and not os.path.lexists(path):
+            advice = f"create a cluster with `aisctl init`, try one node with `aisexec --dev`, or {advice}"
         problems.error(Where(path), f"can't read file: {reason}", advice)
         return None
