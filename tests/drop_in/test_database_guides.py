@@ -168,6 +168,7 @@ def test_postgresql_with_paf(tmp_path, undo):
     page.run_block("tar -c", "alpha")
     beta.run(f"touch {DATA}/{page.command('standby.signal')}")
     beta.run(f"sed -i s/application_name=alpha/application_name=beta/ {DATA}/postgresql.conf")
+    page.type("systemctl disable corosync", BOTH)
     apply(page, page.block("service db {").replace("VERSION", version(servers)["VERSION"]))
     check_move(servers, "aisctl service move db NODE")
 
