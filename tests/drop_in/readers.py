@@ -10,7 +10,7 @@ from pathlib import Path
 from aisexec_tools.lab import Network
 from tests.drop_in.debian import DebianMachine
 from tests.harness.cluster import prefix
-from tests.harness.reader import NUMBERS, SUBNET
+from tests.harness.reader import NUMBERS, SUBNET, TIMEOUT
 
 # The manual assumes that root can reach the other nodes by SSH.
 SSH = """\
@@ -20,6 +20,24 @@ cp /root/key.pub /root/.ssh/authorized_keys
 echo 'StrictHostKeyChecking accept-new' >/root/.ssh/config
 chmod 600 /root/.ssh/*
 """
+
+# The machines have no route to Debian, so apt gets a repository of the files in /srv/mirror.
+MIRROR = """\
+cd /srv/mirror
+for file in *.deb; do
+    dpkg-deb --field "$file"
+    printf 'Filename: ./%s\\nSize: %s\\n' "$file" "$(stat --format=%s "$file")"
+    printf 'SHA256: %.64s\\n\\n' "$(sha256sum "$file")"
+done >Packages
+echo 'deb [trusted=yes] file:/srv/mirror ./' >/etc/apt/sources.list
+apt-get update
+"""
+
+
+def add_mirror(machine: DebianMachine, packages: Path) -> None:
+    """Let apt install the packages in a directory of `debian.downloaded`. This installs nothing."""
+    shutil.copytree(packages, machine.path("/srv/mirror"))
+    machine.run(MIRROR, TIMEOUT)
 
 
 def file_name(package: Path) -> str:
