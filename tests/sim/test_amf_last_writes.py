@@ -364,6 +364,7 @@ def test_last_position_outlasts_a_rename(agent):
         cluster.run(3)
         fall_behind(cluster, rows=10, rate=0)
         begin_shutdown(cluster)
+        assert cluster.wait(lambda: cluster.world.node("node3").serving)  # the new ring may be forming
         group = cluster.table().cluster.groups[0]
         before = last_position(cluster.table(), group)
         cluster.world.services["shop"] = cluster.world.services.pop("db")
