@@ -223,7 +223,8 @@ def _refusal_text(service: str, code: int) -> str:
         return (
             f"uid {os.getuid()} gid {os.getgid()} may not use service {service!r}: "
             "name the user in section rights of corosync.conf (`data` is for applications); "
-            f"`uidgid {{ uid: {os.getuid()} }}` allows every service, and also control of the cluster"
+            f"`uidgid {{ uid: {os.getuid()} }}`, with the key on its own line, allows every service, "
+            "and also control of the cluster"
         )
     if code == errno.EAGAIN:
         cause = "the daemon is forming its first membership, loading durable state or sending backlogs"

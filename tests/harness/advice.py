@@ -109,5 +109,6 @@ def service_lines(where: str, text: str) -> Iterator[Advice]:
 
 def corosync_lines(where: str, text: str) -> Iterator[Advice]:
     """Yield the `key: value` lines and the one-line sections of corosync.conf that a message advises."""
-    for found in re.finditer(r"""(?<!\w)(['`])([a-z]\w*: [^'`]+)\1|(\w+ \{ (?:\w+ \{ )*\w+: .*\})""", text):
+    pattern = r"""(?<!\w)(['`])([a-z]\w*: [^'`]+)\1|(\w+ \{ (?:\w+ \{ )*\w+: [^`]*\})"""
+    for found in re.finditer(pattern, text):
         yield Advice(where, (found[2] or found[3],), text)
