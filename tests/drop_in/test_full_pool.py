@@ -62,7 +62,7 @@ def test_mariadb_keeps_running_with_a_full_pool_and_admits_root(tmp_path):
         primary.run(f"systemd-run --collect --slice pool {ADMINISTRATOR}")
         database.wait(lambda: "has no free connection" in primary.run("journalctl --no-pager -t aisexec"))
         logins_of_root(SILENCE_MAX + 8)
-        database.await_status("db: degraded")
+        database.await_status("db: degraded", "no free connection")
 
         primary.run("systemctl stop pool.slice")
         database.settle()
