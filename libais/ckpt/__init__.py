@@ -8,8 +8,8 @@ A checkpoint is a named set of sections that is replicated on every node.  Each 
 Errors are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
 
 For threads, greenlets and fork, see `libais.cpg`.  The blocking calls have an asyncio variant with the prefix
-`a`.  A cancelled `aopen` leaves nothing open, and a cancelled `achanges` stops waiting.  Any other call
-completes once it has started, even if its task is cancelled.
+`a`.  A cancelled `aopen` leaves nothing open, and a cancelled `achanges` stops waiting.  A cancelled `aset`
+may or may not take effect.  Any other call completes once it has started, even if its task is cancelled.
 """
 
 from __future__ import annotations

@@ -63,7 +63,7 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.waiting import Waiter
 from libais._common import send_check, set_public_module
 from libais._common.buffers import flatten, fragments, total_size
-from libais._common.changes import arun_change, change, run_change
+from libais._common.changes import change, run_change
 from libais._common.finalizers import postponable_ending, postponable_write
 from libais._common.handle import Retry
 from libais._common.multicast import MulticastHandle
@@ -276,12 +276,15 @@ class Handle(MulticastHandle[Event]):
     async def amcast_joined(
         self, message: Buffer | Sequence[Buffer], guarantee: Guarantee = Guarantee.AGREED
     ) -> None:
-        """Send as `mcast_joined` does, without blocking the asyncio loop.  Long messages use a thread."""
+        """Send as `mcast_joined` does, without blocking the asyncio loop.  Long messages use a thread.
+
+        The messages of one loop's tasks are sent in the order of their calls.
+        """
         parts = flatten(message)
         size = total_size(parts)
         if size > self.max_atomic_msgsize_get():
             send = functools.partial(asyncio.to_thread, self.mcast_joined, parts, guarantee)
-            await arun_change("cpg_mcast_joined", send)
+            await self._in_turn("cpg_mcast_joined", send)
             return
         await self._amulticast("cpg_mcast_joined", (_mcast_head(size, guarantee), *parts))
 

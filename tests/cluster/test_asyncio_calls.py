@@ -233,3 +233,21 @@ def test_change_just_after_a_cancelled_wait_is_reported(node):
         assert (await settings.achanges()).reset
 
     run(main)
+
+
+@pytest.mark.parametrize("size", [1, 2_000_000], ids=["refused at first", "fragmented"])
+def test_later_task_does_not_overtake_a_multicast_that_waits(node, size):
+    async def main():
+        received = []
+        with cpg.Handle(lambda _, event: received.append(event.message[:1]), retry_for=TIMEOUT) as handle:
+            handle.join("order")
+            refusals = [TryAgainError("cpg_mcast_joined")] * 2 if size == 1 else []
+            with mock.patch.object(handle, "_send", wraps=handle._send) as send:
+                send.side_effect = [*refusals, *[mock.DEFAULT] * 1000]
+                await asyncio.gather(*map(handle.amcast_joined, [b"a" * size, b"b", b"c"]))
+            assert not handle._turns
+            while len(received) < 3:
+                handle.dispatch(cpg.Dispatch.ONE)
+        assert received == [b"a", b"b", b"c"]
+
+    asyncio.run(main())
