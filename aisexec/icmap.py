@@ -97,11 +97,6 @@ def i32(number: int) -> Value:
     return fixed(ValueType.I32, number)
 
 
-def i64(number: int) -> Value:
-    """Return a signed 64-bit value."""
-    return fixed(ValueType.I64, number)
-
-
 def single(number: float) -> Value:
     """Return a 32-bit floating-point value."""
     return fixed(ValueType.FLOAT, number)

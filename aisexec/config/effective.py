@@ -150,15 +150,11 @@ def _system(root: Values, machine: Machine, problems: Problems) -> System:
             ExitCode.DIR_NOT_PRESENT,
         )
     priority = section.value("priority")
-    ipc_type = section.value("qb_ipc_type")
-    if not section.given("qb_ipc_type") and root.one("qb").value("ipc_type") is not None:
-        ipc_type = root.one("qb").value("ipc_type")
     return System(
         state_dir=state_dir,
         sched_rr=section.value("sched_rr") == "yes",
         priority=NICE[priority] if isinstance(priority, str) else priority,
         move_to_root_cgroup=section.value("move_to_root_cgroup"),
-        qb_ipc_type=ipc_type,
         ipc_semaphores=section.value("ipc_semaphores"),
     )
 

@@ -104,7 +104,6 @@ class System:
     priority: int | None = None
     """The nice value to set without real-time scheduling. None leaves it unchanged."""
     move_to_root_cgroup: Literal["yes", "no", "auto"] = "auto"
-    qb_ipc_type: Literal["native", "shm", "socket"] = "native"
     ipc_semaphores: Literal["posix", "sysv"] = "posix"
 
 

@@ -44,7 +44,7 @@ def match_interface(wanted: IPAddress, addresses: tuple[LocalAddress, ...]) -> M
     return nearest
 
 
-def cluster_mcast_address(cluster_name: str, family: int, link: int = 0) -> str:
+def cluster_mcast_address(cluster_name: str, family: int) -> str:
     """Derive the default multicast group from the cluster name, as corosync's get_cluster_mcast_addr() does.
 
     The bytes of the name are treated as signed C chars.
@@ -52,7 +52,7 @@ def cluster_mcast_address(cluster_name: str, family: int, link: int = 0) -> str:
     cluster_id = 0
     for byte in os.fsencode(cluster_name):
         cluster_id = (cluster_id << 1) + (byte - 256 if byte > 127 else byte)
-    cluster_id = ((cluster_id & 0xFFFF) + link) & 0xFFFF
+    cluster_id &= 0xFFFF
     if family == 6:
         return str(ipaddress.ip_address(f"ff15::{cluster_id:x}"))
     return f"239.192.{cluster_id >> 8}.{cluster_id % 255}"

@@ -157,10 +157,6 @@ class Logger:
         if route.syslog is not None and priority <= route.syslog_priority:
             route.syslog.write(_encode(f"{'  ' if stamp else ' '}{message}"), priority)
 
-    def enabled(self, subsystem: str, priority: int) -> bool:
-        """Return whether such a line would be written anywhere, so callers can skip costly formatting."""
-        return priority <= (self._routes.get(subsystem) or self._route(subsystem)).threshold
-
     def record_with(self, recorder: Recorder | None) -> None:
         """Pass every line, including those logged so far, to a flight recorder as well. None stops that."""
         self._recorder = recorder

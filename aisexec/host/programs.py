@@ -18,7 +18,7 @@ from aisexec.config.types.cluster import DLM_AGENT
 from aisexec.config.types.wrappers import ASK_URL, without_wrappers
 from aisexec.host.guard_files import NoteFile, name_of, record_of
 from aisexec.host.kept_clients import KeptClients
-from aisexec.host.watchers import READ, WRITE, Loop, Watcher
+from aisexec.host.watchers import READ, WRITE, Loop
 from aisexec.services.base.guard_requests import GuardRequests, disk_event
 from aisexec.services.base.programs import Command, GuardLost, ProgramEvent, Resumed
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE, LOG_WARNING
@@ -104,7 +104,6 @@ class GuardedPrograms(GuardRequests):
         self._loop: Loop | None = None
         self._deliver: Callable[[ProgramEvent], object] = lambda event: None
         self._clients: KeptClients | None = None
-        self._watchers: list[Watcher] = []
         self._lease = float("-inf")
         self._slept = _slept(clock)
         self._closing = self._outlives = False

@@ -59,8 +59,6 @@ KNET_CRYPTO_KEYS = frozenset(
 )
 """The FIXED_KEYS that a reload can change after all when the transport is knet."""
 
-Log = Callable[[int, str], None]
-
 
 @dataclass(frozen=True, slots=True)
 class ActiveConfig:

@@ -40,7 +40,6 @@ class Totem:
         self.stalls = StallDetector(self.core)
         # These run for every frame, so bind the ring's methods directly and save a call.
         self.receive = self.ring.receive
-        self.receive_next = self.ring.receive_next
         self.deliver = self.ring.deliver
         self.send_early = self.ring.send_early
         self.next_timer = self.ring.next_timer

@@ -51,7 +51,7 @@ def test_value_must_fit_its_type(map: Icmap, value: Value) -> None:
 
 
 def test_accessors_check_value_type(map: Icmap) -> None:
-    map.set("a.number", icmap.i64(-5))
+    map.set("a.number", icmap.i32(-5))
     map.set("a.text", text("word\0cut off"))
     map.set("a.real", icmap.single(0.5))
     assert map.number("a.number") == -5

@@ -123,13 +123,6 @@ class Element:
         """Record the element, or one attribute, as not converted."""
         self.record(Outcome.NOT_CONVERTED, reason, attribute if attribute in self.attributes else ITSELF)
 
-    def unclaimed(self) -> Iterator[Finding]:
-        """Yield the items of this subtree that have no outcome yet."""
-        for element in self.walk():
-            for name in (ITSELF, *element.attributes):
-                if name not in element.outcomes:
-                    yield element.finding(name)
-
     def finding(self, attribute: str = ITSELF) -> Finding:
         """Return the report's entry for the element or an attribute, whose value may be a secret."""
         outcome, reason = self.outcomes.get(attribute, (Outcome.NOT_CONVERTED, UNKNOWN))

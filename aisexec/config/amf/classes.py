@@ -75,7 +75,6 @@ class _Reader:
     def __init__(self, builder: Builder) -> None:
         self._builder = builder
         self._problems = builder.problems
-        self._nodes: dict[str, Block] = {}
         self._hosts: dict[str, str] = {}
 
     # Value parsers.

@@ -5,9 +5,6 @@ from typing import Final
 LINKS_MAX: Final = 8
 """The maximum number of links between two nodes."""
 
-NODEID_MAX: Final = 65535
-"""The highest nodeid that fits in the 16 bits of a packet header."""
-
 PIECES_MAX: Final = 255
 """The maximum number of fragments of a received frame."""
 

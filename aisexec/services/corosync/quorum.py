@@ -44,13 +44,6 @@ _QUORATE_ANSWERS = [
 ]
 
 
-class Forecast(NamedTuple):
-    """What the quorum provider would decide for some of the members, if the others failed."""
-
-    quorate: bool
-    by_tie_breaker: bool = False
-
-
 class MemberVotes(NamedTuple):
     """How the members differ. Each counts the vote of its own quorum device, so only some may have quorum."""
 
@@ -75,8 +68,8 @@ class Quorum(Service):
         self.quorate = not provider
         self.members: tuple[int, ...] = ()
         """The members that the quorum provider last reported."""
-        self.forecast: Callable[[Set[int]], Forecast] = lambda survivors: Forecast(quorate=True)
-        """Predicts the quorum of these members. The quorum provider sets it."""
+        self.forecast: Callable[[Set[int]], bool] = lambda survivors: True
+        """Predicts whether these members alone would have quorum. The quorum provider sets it."""
         self.member_votes: Callable[[], MemberVotes] = MemberVotes
         """Returns how the members' counts differ. The quorum provider sets it."""
         self._ring_id = RingId(0, 0)

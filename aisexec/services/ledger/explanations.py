@@ -13,7 +13,6 @@ from typing import Final
 from aisexec.config.types.failover_time import BOOT_TIME_MS, Loss
 from aisexec.icmap import text, u32
 from aisexec.services.base.service import Context
-from aisexec.services.corosync.quorum import Forecast
 from aisexec.services.corosync.votequorum.view import quorum_view
 from aisexec.services.fencing.boot_wait import BOOT_TIME_KEY
 from aisexec.services.fencing.messages import Departure
@@ -383,11 +382,11 @@ class Explanations:
 
     # Forecasts.
 
-    def would_have_term(self, survivors: Set[int], forecast: Forecast) -> bool:
+    def would_have_term(self, survivors: Set[int], quorate: bool) -> bool:
         """Return True if these members could act without the others, given votequorum's forecast for them."""
         if not self._context.options.votequorum:
             return True
-        return forecast.quorate and self._facts.memory.charters.is_majority(survivors, with_device=True)
+        return quorate and self._facts.memory.charters.is_majority(survivors, with_device=True)
 
     def pending_voters(self) -> Voters | None:
         """Return the voters of a change whose commit waits only for the members' disks and old leases."""

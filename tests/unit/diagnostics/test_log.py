@@ -165,9 +165,6 @@ def test_priorities_and_subsystems_select_destinations(
     for subsystem in ("MAIN", "TOTEM", "CPG"):
         for priority in (ERROR, NOTICE, DEBUG, TRACE):
             logger.log(subsystem, priority, f"{subsystem}-{priority}")
-    assert logger.enabled("TOTEM", TRACE)
-    assert not logger.enabled("MAIN", DEBUG)
-    assert not logger.enabled("CPG", NOTICE)
     logger.close()
     wanted = ["MAIN-3", "MAIN-5", "TOTEM-3", "TOTEM-5", "TOTEM-7", "TOTEM-8"]
     assert [line.rpartition(" ")[2] for line in lines(main)] == wanted

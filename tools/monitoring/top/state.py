@@ -148,8 +148,6 @@ class Reading:
     clients_moment: float = 0.0
     """Monotonic time at which `clients` was read."""
     connections: int = 0
-    closed_connections: int = 0
-    send_queue_free: int = 0
     change: MembershipChange = field(default_factory=MembershipChange)
     version: str = ""
     """The aisexec version. Empty if the daemon is corosync."""
@@ -303,8 +301,6 @@ class Reader(Connections):
             clients=clients,
             clients_moment=self._clients.moment,
             connections=_number(self.statistics, "stats.ipcs.global.active"),
-            closed_connections=_number(self.statistics, "stats.ipcs.global.closed"),
-            send_queue_free=_number(self.statistics, "stats.pg.msg_queue_avail"),
             change=_membership_change(self.map, nodes),
             version=str(value_of(self.map, VERSION_KEY, "")),
             waiting=self._waiting.get(age=age)._replace(changes=history),

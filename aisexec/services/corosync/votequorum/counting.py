@@ -9,7 +9,7 @@ from typing import Final
 from aisexec.icmap import u8, u32
 from aisexec.limits import LOG_INTERVAL
 from aisexec.services.base.service import Context
-from aisexec.services.corosync.quorum import Forecast, MemberVotes
+from aisexec.services.corosync.quorum import MemberVotes
 from aisexec.services.corosync.votequorum.state import QDEVICE, VOTES_MAX, Ballot, Flag, signed
 from aisexec.services.corosync.votequorum.tie_breaker import breaks_tie, has_master
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE
@@ -126,16 +126,15 @@ class Counting:
             return breaks_tie(ballot, total)
         return ballot.tie_breaker is not TieBreaker.NONE and total >= ballot.us.expected_votes // 2
 
-    def forecast(self, survivors: Set[int]) -> Forecast:
-        """Count the votes of these members alone. A quorum device that votes for them keeps doing so."""
+    def forecast(self, survivors: Set[int]) -> bool:
+        """Return whether these members alone have quorum. A device that votes for them keeps doing so."""
         trial = self._ballot.restricted_to(survivors)
         if trial is None or not self._ballot.quorate:
-            return Forecast(quorate=False)
+            return False
         counting = copy(self)
         counting._ballot = trial
         trial.quorum, total = counting.needed(allow_decrease=False)
-        quorate = _has_quorum(trial, total)
-        return Forecast(quorate, by_tie_breaker=total < trial.quorum and breaks_tie(trial, total))
+        return _has_quorum(trial, total)
 
     def member_votes(self) -> MemberVotes:
         """Return the members that lack the quorum device's vote, and count the votes as they do."""

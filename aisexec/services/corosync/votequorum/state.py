@@ -77,7 +77,6 @@ class VoterList:
     """All nodes that votequorum has seen, in corosync's order, which is visible to clients."""
 
     def __init__(self, us: Voter, *others: Voter) -> None:
-        self.us = us
         self.device = Voter(QDEVICE)
         self._nodes = [us, *others]
         self._by_id = {node.nodeid: node for node in self._nodes}

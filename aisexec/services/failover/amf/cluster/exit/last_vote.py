@@ -20,7 +20,7 @@ from collections.abc import Callable, Set
 from aisexec.exit_limits import COMMIT_MARGIN, HANDOVER_WAIT_MAX, SYNC_WAIT_MAX
 from aisexec.services.base.exit import Leavers
 from aisexec.services.base.service import Context
-from aisexec.services.corosync.quorum import Forecast, Quorum
+from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.failover.amf.cluster.exit.awaited_actions import (
     callback_time,
     last_actions,
@@ -147,10 +147,10 @@ class LastVote:
     def _has_quorum_after_commit(self, nodes: Set[int]) -> bool:
         voters = self._ledger.explain.pending_voters()
         is_majority = voters is not None and voters.is_majority(nodes, with_device=True)
-        return is_majority and self._quorum.forecast(nodes).quorate
+        return is_majority and self._quorum.forecast(nodes)
 
     def _is_majority(self, nodes: Set[int]) -> bool:
-        return self._ledger.explain.would_have_term(nodes, Forecast(quorate=True))
+        return self._ledger.explain.would_have_term(nodes, quorate=True)
 
     @property
     def is_vote_needed(self) -> bool:
