@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from typing import Final
 
 from aisexec.exit_codes import ExitCode
-from aisexec.host.state import JOURNAL_FOLDER, StateError
+from aisexec.host.state import JOURNAL_FOLDER, StateError, sync_directory
 from aisexec.journal.limits import DAMAGED_COPIES_MAX
 from aisexec.journal.records import SECTOR, FormatError, segment_header
 from aisexec.journal.steps import DropSegments, KeepReason, KeepSegments, NewSegment, ReadSegment, Stored
@@ -88,7 +88,7 @@ class JournalFiles:
             _fill(file, step)
             os.fsync(file)
             os.rename(new, self._name(step.number))
-            _sync_folder(self.path)
+            sync_directory(self.path)
         except OSError:
             _remove(new)
             raise
@@ -105,7 +105,7 @@ class JournalFiles:
             else:
                 _remove(name)
         with suppress(FileNotFoundError):
-            _sync_folder(self.path)  # an abandoned segment must not return after a later commit
+            sync_directory(self.path)  # an abandoned segment must not return after a later commit
 
     def keep(self, step: KeepSegments) -> None:
         """Link segments into a folder. The journal never writes to them again."""
@@ -120,10 +120,10 @@ class JournalFiles:
                 continue  # the loss of this file may be the damage
             except OSError:  # some file systems have no hard links
                 _copy(self._name(number), kept)
-        _sync_folder(folder)
+        sync_directory(folder)
         if step.reason is not KeepReason.INCOMPLETE:
             self._number_copy(step.reason)
-        _sync_folder(self.path)
+        sync_directory(self.path)
 
     def _number_copy(self, name: KeepReason) -> None:
         """Give a finished folder the next number. The oldest copies stay, as later ones may have no data."""
@@ -157,7 +157,7 @@ class JournalFiles:
     def _make_folder(self) -> None:
         if not os.path.isdir(self.path):
             os.mkdir(self.path, _FOLDER_MODE)
-            _sync_folder(os.path.dirname(self.path))
+            sync_directory(os.path.dirname(self.path))
 
 
 @contextmanager
@@ -245,11 +245,3 @@ def _size(path: str) -> int:
 def _remove(path: str) -> None:
     with suppress(FileNotFoundError):
         os.unlink(path)
-
-
-def _sync_folder(path: str) -> None:
-    folder = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)

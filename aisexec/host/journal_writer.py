@@ -7,27 +7,13 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Protocol
 
 from aisexec.host._sync_thread import SyncThread
 from aisexec.host.journal_files import JournalFiles
 from aisexec.host.memory import start_thread
+from aisexec.host.watchers import Loop, Watcher
 from aisexec.journal.steps import Commit, DropSegments, Files, KeepSegments, NewSegment, ReadSegment, Step
 from aisexec.turn._environment import Environment
-
-
-class Watcher(Protocol):
-    """The part of a gevent I/O watcher that the writer uses."""
-
-    def start(self, callback: Callable[[], object]) -> object: ...
-    def stop(self) -> object: ...
-    def close(self) -> object: ...
-
-
-class Loop(Protocol):
-    """The part of the gevent loop that the writer uses."""
-
-    def io(self, fd: int, events: int) -> Watcher: ...
 
 
 class JournalWriter:

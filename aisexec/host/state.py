@@ -184,6 +184,15 @@ class ExpectedVotesFile:
         return self.file.store(_VOTES.pack(votes))
 
 
+def sync_directory(path: str) -> None:
+    """Make the names in a directory survive a power failure."""
+    folder = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.fsync(folder)
+    finally:
+        os.close(folder)
+
+
 def _read(path: str, size: int) -> bytes:
     try:
         fd = os.open(path, os.O_RDONLY | _FLAGS)

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 from aisexec.host.background_writer import BackgroundWriter
-from aisexec.host.state import JOURNAL_FOLDER, RING_ID_PREFIX
+from aisexec.host.state import JOURNAL_FOLDER, RING_ID_PREFIX, sync_directory
 from aisexec.services.base.machine import DiskProbe
 
 PROBE: Final = ".probe"
@@ -57,7 +57,7 @@ class StoredFiles:
             # An earlier daemon may have died between a rename and its sync. The services acknowledge what
             # they have loaded as stored, so a power cut must not take it back.
             try:
-                _sync_directory()
+                sync_directory(".")
                 self._has_synced_directory = True
             except OSError:  # the write reports the error, and is repeated until it succeeds
                 self.store(name, content)
@@ -148,12 +148,4 @@ def _replace(name: str, content: bytes) -> None:
         file.flush()
         os.fsync(file.fileno())
     os.replace(f"{name}.new", name)
-    _sync_directory()
-
-
-def _sync_directory() -> None:
-    folder = os.open(".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)
+    sync_directory(".")

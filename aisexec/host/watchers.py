@@ -1,4 +1,4 @@
-"""The part of the gevent loop that the connection to the guard uses."""
+"""The part of the gevent loop that the journal and the connection to the guard use."""
 
 from __future__ import annotations
 

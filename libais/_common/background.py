@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import _thread
 import contextvars
+import os
 import sys
 import threading
 from collections.abc import Callable
+
+from aisexec_ipc.waiting import original
 
 _stopped: list[object] = []
 """The greenlets that `stop_copied_greenlet` has stopped.  Collecting one would unwind it."""
@@ -37,6 +41,20 @@ def start_plain_thread(name: str, target: Callable[..., object], *arguments: obj
     """
     run = contextvars.Context().run
     threading.Thread(target=run, args=(target, *arguments), name=name, daemon=True).start()
+
+
+def start_without_waiting(target: Callable[[], object]) -> bool:
+    """Start a thread as a finalizer may, and return whether that was possible."""
+    if sys.is_finalizing() or is_thread_harmful():
+        return False
+    if are_threads_greenlets() and _thread.get_native_id() == os.getpid():
+        sys.modules["gevent"].spawn(target)  # the hub of any other thread may never run
+        return True
+    try:
+        original(_thread, "start_new_thread")(target, ())  # `threading` would wait for the thread
+    except RuntimeError:
+        return False
+    return True
 
 
 def is_thread_harmful() -> bool:

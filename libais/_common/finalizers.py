@@ -19,7 +19,6 @@ import atexit
 import contextlib
 import gc
 import math
-import os
 import sys
 import threading
 import time
@@ -33,7 +32,7 @@ from aisexec_ipc._cleanup import Diverted, DivertedEnding, Override
 from aisexec_ipc._collector import finalizer_frame, is_in_finalizer, watch_collections
 from aisexec_ipc._forks import after_fork, notice_fork
 from aisexec_ipc.waiting import Waiter, default_waiter, is_in_gevent_hub, original
-from libais._common.background import are_threads_greenlets, is_thread_harmful
+from libais._common.background import start_without_waiting
 from libais._common.postponed_call import Call as Call
 from libais._common.postponed_call import Finalizer, Kind, is_running, log
 from libais._common.snapshot import snapshot
@@ -75,19 +74,7 @@ class Postponed:
             self._turn_began_at = math.inf
         self.calls.append(call)
         if not self._working.locked():
-            self._lacks_thread = not self._start()
-
-    def _start(self) -> bool:
-        if is_thread_harmful():
-            return False
-        if are_threads_greenlets() and _thread.get_native_id() == os.getpid():
-            sys.modules["gevent"].spawn(self._work)  # the hub of any other thread may never run
-            return True
-        try:
-            original(_thread, "start_new_thread")(self._work, ())  # `threading` would wait for the thread
-        except RuntimeError:
-            return False
-        return True
+            self._lacks_thread = not start_without_waiting(self._work)
 
     def _work(self) -> None:
         generation = notice_fork()

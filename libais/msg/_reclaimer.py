@@ -5,17 +5,14 @@ from __future__ import annotations
 import _thread
 import atexit
 import contextlib
-import os
-import sys
 import time
 import weakref
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from aisexec_ipc._cleanup import Finally
 from aisexec_ipc._forks import after_fork, notice_fork
 from aisexec_ipc.waiting import default_waiter, original
-from libais._common.background import are_threads_greenlets, is_thread_harmful
+from libais._common.background import start_without_waiting
 from libais.errors import CsException
 from libais.limits import ANSWER_MARGIN, RETRY_PAUSE_MIN
 
@@ -52,14 +49,14 @@ class Reclaimer:
         notice_fork()
         self._queues.add(weakref.ref(queue))
         if not self._watching.locked():
-            _start(self._watch)
+            start_without_waiting(self._watch)
 
     def check_soon(self, _: object) -> None:
         """Check all queues in another thread.  This is a weak reference's callback, so it takes no lock."""
         notice_fork()
         if self._queues and not self._is_check_due:
             self._is_check_due = True
-            if not _start(self._check):
+            if not start_without_waiting(self._check):
                 self._is_check_due = False
 
     def stop(self) -> None:
@@ -97,20 +94,6 @@ class Reclaimer:
                 continue
             with contextlib.suppress(CsException):  # the program's next call reports it
                 queue._run(queue._reclaim(UNCLAIMED_TIME))
-
-
-def _start(target: Callable[[], object]) -> bool:
-    """Start a thread without waiting for it, and return whether that was possible."""
-    if sys.is_finalizing() or is_thread_harmful():
-        return False
-    if are_threads_greenlets() and _thread.get_native_id() == os.getpid():
-        sys.modules["gevent"].spawn(target)  # the hub of any other thread may never run
-        return True
-    try:
-        original(_thread, "start_new_thread")(target, ())
-    except RuntimeError:
-        return False
-    return True
 
 
 reclaimer: Final = Reclaimer()

@@ -8,7 +8,7 @@ Times are seconds on the daemon's monotonic clock (Context.now).
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 
 from aisexec_guard.check_protocol import LIFETIME as LIFETIME
@@ -247,83 +247,18 @@ class Programs(Protocol):
 class NoPrograms:
     """A stub guard that ignores all requests and sends no events."""
 
-    def run(self, number: int, component: str, command: Command, timeout: float) -> None:
-        pass
-
-    def start(self, number: int, component: str, command: Command) -> None:
-        pass
-
-    def name_units(self, services: Mapping[str, int]) -> None:
-        pass
-
-    def plan_stop(self, plan: StopPlan) -> None:
-        pass
-
-    def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
-        pass
-
-    def watch(self, number: int, component: str, pid: int, depth: int) -> None:
-        pass
-
-    def watch_unit(self, number: int, component: str, unit: str) -> None:
-        pass
-
-    def watch_link(self, number: int, address: str, device: str) -> None:
-        pass
-
-    def unwatch(self, number: int) -> None:
-        pass
-
-    def add_address(
-        self, number: int, component: str, address: str, device: str, *, probes: bool = True
-    ) -> None:
-        pass
-
-    def remove_address(self, number: int, component: str, address: str) -> None:
-        pass
-
-    def mount(self, number: int, component: str, mount: Mount, timeout: float) -> None:
-        pass
-
-    def unmount(self, number: int, component: str, directory: str, timeout: float) -> None:
-        pass
-
-    def probe_disk(self, number: int, component: str) -> None:
-        pass
-
-    def probe_mounts(self, number: int, component: str, earlier: list[str]) -> None:
-        pass
-
-    def extend_start(self, number: int, component: str, timeout: float, *, is_extended: bool) -> None:
-        pass
-
-    def announce(self) -> None:
-        pass
-
-    def keep(self, component: str, key: str) -> None:
-        pass
-
     @property
     def unstopped(self) -> list[str]:
         return []
-
-    def lease(self, until: float, *, outlives: bool = False) -> None:
-        pass
-
-    def allow_pause(self, seconds: float, *, is_fenced: bool = False) -> None:
-        pass
-
-    def leave_running(self) -> None:
-        pass
-
-    def hand_over(self, text: str) -> None:
-        pass
-
-    def write_note(self, content: bytes) -> None:
-        pass
 
     def read_note(self) -> bytes:
         return b""
 
     def guard_release(self) -> str:
         return ""
+
+    def __getattr__(self, name: str) -> Callable[..., None]:
+        """Return a method that does nothing, for each other request of `Programs`."""
+        if not hasattr(Programs, name):
+            raise AttributeError(name)
+        return lambda *arguments, **more: None

@@ -10,7 +10,7 @@ from aisexec.config.types.wrappers import DRAIN
 from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES
 from aisexec.services.failover.amf.limits import TEXT_MAX
 from aisexec.services.failover.amf.messages import FIT, NO_TROUBLE, Fitness, FitnessReport, Shortfall
-from aisexec.services.failover.amf.names import service_of
+from aisexec.services.failover.amf.names import cut_text, service_of
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.node_probes import MissingUnits, Probe
 from aisexec.services.failover.amf.table.role_checks import no_result
@@ -190,9 +190,9 @@ class NodeFitness:
             # A failure that the table already has stays there until its check has recovered.
             fitness = self._fitness(unit, [one for one in checks if not self._probes[one].may_have_ended])
         fitness = fitness._replace(
-            reason=_as_sent(fitness.reason),
-            not_leading=_as_sent(self._role_problem(group.leader_check)),
-            not_ready=FOREIGN_MOUNT if is_mounted else _as_sent(self._takeover_problem(group)),
+            reason=cut_text(fitness.reason, TEXT_MAX),
+            not_leading=cut_text(self._role_problem(group.leader_check), TEXT_MAX),
+            not_ready=FOREIGN_MOUNT if is_mounted else cut_text(self._takeover_problem(group), TEXT_MAX),
         )
         known = table.fitness.get(number, assumed)
         if known is not None and number in self._asked:
@@ -252,10 +252,6 @@ class NodeFitness:
         is_drained = faults != checks
         without_drain = _severity(faults) if is_drained else None
         return Fitness(*_severity(checks), "; ".join(reasons), without_drain=without_drain)
-
-
-def _as_sent(text: str) -> str:
-    return text.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
 
 
 def _severity(failed: list[NodeCheck]) -> tuple[Shortfall, int]:
