@@ -164,22 +164,6 @@ int ipc_ring_take(ipc_ring *ring, void *buffer, size_t size)
     GUARDED(int, ring, ring_take(ring, buffer, size));
 }
 
-ssize_t ipc_ring_read(ipc_ring *ring, void *buffer, size_t size, int timeout_ms)
-{
-    const void *chunk;
-    ssize_t length = ipc_ring_peek(ring, &chunk, timeout_ms);
-    int result;
-
-    if (length < 0)
-        return length;
-    if ((size_t)length > size) {
-        result = ipc_ring_unpeek(ring);
-        return result != 0 ? result : -ENOBUFS;
-    }
-    result = ipc_ring_take(ring, buffer, (size_t)length);
-    return result != 0 ? result : length;
-}
-
 int ipc_ring_wake(ipc_ring *ring)
 {
     GUARDED(int, ring, ipc_semaphore_post(ring));

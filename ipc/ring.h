@@ -59,9 +59,6 @@ int ipc_ring_unpeek(ipc_ring *ring); /* undoes the peek, so the same chunk is re
 /* Copies the peeked chunk out, guarded, and reclaims it; `size` must be what peek returned. */
 int ipc_ring_take(ipc_ring *ring, void *buffer, size_t size);
 
-/* Peeks and takes a chunk into a buffer of `size` bytes.  A longer chunk stays, and gives -ENOBUFS. */
-ssize_t ipc_ring_read(ipc_ring *ring, void *buffer, size_t size, int timeout_ms);
-
 /*
  * Wakes a reader that is blocked in another thread; it returns IPC_RING_CORRUPT.  Use this only just before
  * closing the ring, because it leaves the semaphore's count wrong.

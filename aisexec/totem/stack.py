@@ -15,7 +15,6 @@ from aisexec.totem.assembly import Assembly, Sink
 from aisexec.totem.consensus import awaited_nodes
 from aisexec.totem.core import State
 from aisexec.totem.limits import EXECUTIVE_MESSAGE_MAX as EXECUTIVE_MESSAGE_MAX
-from aisexec.totem.limits import GROUP_ROOM as GROUP_ROOM
 from aisexec.totem.limits import GROUPS_MAX
 from aisexec.totem.membership_report import CompletedChange
 from aisexec.totem.packing import LENGTH_SIZE, Packer

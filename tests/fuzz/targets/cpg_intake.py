@@ -13,7 +13,8 @@ from aisexec.services.base.messages import CPG_MCAST, CpgMcast, ExecHeader, Grou
 from aisexec.services.corosync.cpg.joinlist import MCAST, SERVICE
 from aisexec.totem._packing import Packer
 from aisexec.totem._state import CoreState
-from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX, GROUP_ROOM
+from aisexec.totem.limits import GROUP_ROOM
+from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX
 from aisexec_ipc.layouts.cpg import DELIVER_MAX, MCAST_REQUEST, CpgRequest, Guarantee, McastRequest
 from tests.fuzz.hostile import Leaf, leaves
 from tests.fuzz.records import Step, join, mutation_of, steps

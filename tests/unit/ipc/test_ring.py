@@ -357,14 +357,14 @@ int main(int argc, char **argv)
 {
     ipc_ring *ring;
     const void *chunk;
-    char small[4], large[64];
+    char large[64];
     struct iovec parts[2] = {{"from ", 5}, {"C", 1}};
     ssize_t length;
 
     if (argc != 2 || ipc_ring_open(&ring, argv[1], 12328) != 0)
         return 1;
-    printf("%zd ", ipc_ring_read(ring, small, sizeof small, 0));
-    printf("%zd ", length = ipc_ring_read(ring, large, sizeof large, 0));
+    printf("%zd ", length = ipc_ring_peek(ring, &chunk, 0));
+    printf("%d ", ipc_ring_take(ring, large, (size_t)length));
     printf("%.*s ", (int)length, large);
     length = ipc_ring_peek(ring, &chunk, -1);
     printf("%.*s ", (int)length, (const char *)chunk);
@@ -393,7 +393,7 @@ def test_c_client_exchanges_chunks_with_python(base: str, tmp_path: Path) -> Non
     done = subprocess.run(
         [str(tmp_path / "client"), base], capture_output=True, text=True, timeout=30, check=True
     )
-    assert done.stdout == f"{-errno.ENOBUFS} 5 hello in place 0 1 8 0 1 0\n"
+    assert done.stdout == "5 0 hello in place 0 1 8 0 1 0\n"
     assert ring.ref_count == 0
     reader = Ring.open(base, 12328)
     assert reader.read() == b"from C"
