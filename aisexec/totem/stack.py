@@ -15,7 +15,6 @@ from aisexec.totem.assembly import Assembly, Sink
 from aisexec.totem.consensus import awaited_nodes
 from aisexec.totem.core import State
 from aisexec.totem.limits import EXECUTIVE_MESSAGE_MAX as EXECUTIVE_MESSAGE_MAX
-from aisexec.totem.limits import GROUP_ROOM as GROUP_ROOM
 from aisexec.totem.limits import GROUPS_MAX
 from aisexec.totem.membership_report import CompletedChange
 from aisexec.totem.packing import LENGTH_SIZE, Packer
@@ -40,7 +39,6 @@ class Totem:
         self.stalls = StallDetector(self.core)
         # These run for every frame, so bind the ring's methods directly and save a call.
         self.receive = self.ring.receive
-        self.receive_next = self.ring.receive_next
         self.deliver = self.ring.deliver
         self.send_early = self.ring.send_early
         self.next_timer = self.ring.next_timer
