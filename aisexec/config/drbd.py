@@ -59,29 +59,32 @@ def lost_commits_risk(path: str, subject: str) -> str:
 
 def _risk(statements: list[Statement]) -> str:
     values = {words[0]: words[-1] for _, words in statements if len(words) > 1}
-    hosts = _count_hosts(statements)
+    hosts, voters = _count_hosts(statements)
     if protocol := _asynchronous_protocol(statements, hosts):
         return f"has protocol {protocol}, which does not wait for the peer's disk"
     quorum = values.get("quorum", "off")
     has_quorum = quorum not in ("off", "0")
     redundancy = values.get("quorum-minimum-redundancy", "off")
-    if has_quorum and (_is_majority(quorum, hosts) or _is_majority(redundancy, hosts)):
+    if has_quorum and (_is_majority(quorum, voters) or _is_majority(redundancy, voters)):
         return ""
     handler = values.get("fence-peer", "")
     if not handler or _HANDLER.search(handler):
         if not has_quorum:
             return "has neither a fence-peer handler for aisexec nor quorum"
-        return f"has `quorum {quorum};`, which is no majority of its nodes"
+        return f"has `quorum {quorum};`, which is no majority of its nodes with a disk"
     # Only this policy holds the writes back until the handler has succeeded.
     return "" if values.get("fencing") == "resource-and-stonith" else "lacks `fencing resource-and-stonith;`"
 
 
-def _count_hosts(statements: list[Statement]) -> int:
-    """Return the number of a resource's nodes, which is at least two."""
+def _count_hosts(statements: list[Statement]) -> tuple[int, int]:
+    """Return the number of a resource's nodes, and of those with a disk, which vote. Each is at least 2."""
     sections = {section for around, _ in statements for section in around}
     hosts = {section for section in sections if section[:1] in (("on",), ("floating",))}
     hosts |= {tuple(words) for _, words in statements if words[0] == "floating"}
-    return max(2, len(hosts))
+    disks = [(around, words[-1]) for around, words in statements if words[0] == "disk"]
+    diskless = {section for around, disk in disks if disk == "none" for section in around}
+    diskless -= {section for around, disk in disks if disk != "none" for section in around}
+    return max(2, len(hosts)), max(2, len(hosts - diskless))
 
 
 def _is_majority(setting: str, hosts: int) -> bool:
