@@ -14,7 +14,7 @@ from aisexec.config.files import advice_for, read_file
 from aisexec.config.gateway import check_gateway
 from aisexec.config.grammar import Section, parse
 from aisexec.config.old_form import translate
-from aisexec.config.paths import DEFAULT_PATH, admits_ais, config_path, is_in_openais_directory
+from aisexec.config.paths import DEFAULT_PATH, config_path, is_in_openais_directory, is_named_as_in_openais
 from aisexec.config.problems import Problem, Problems, Where, exit_code_of
 from aisexec.config.schema import Values, validate
 from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF
@@ -24,6 +24,8 @@ from aisexec.exit_codes import ExitCode
 PARSER_VARIABLES = ("COROSYNC_DEFAULT_CONFIG_IFACE", "OPENAIS_DEFAULT_CONFIG_IFACE")
 OWN_PARSERS = ("", "corosync_parser", "aisparser")
 """Parser module names of older versions that select the corosync.conf grammar."""
+
+_LATER_SECTIONS = ("nodelist", "uidgid", "rights")
 
 OLD_PATH_CAUSE = "this node uses this file for its services, because /etc/corosync has no amf.conf"
 OLD_PATH_ADVICE = "move it there, and run `corosync-cfgtool -R`"
@@ -120,7 +122,9 @@ def load(
         reading.found.extend(wrong.found)
         from_sections(root, admitted, reading)
         from_directory(os.path.join(os.path.dirname(file) or ".", "uidgid.d"), admitted, reading)
-        if admits_ais(file, environ):
+        # With these settings, the file is not one of OpenAIS, and its author has not meant to admit `ais`.
+        is_later_form = admitted.uids or admitted.gids or any(map(root.named, _LATER_SECTIONS))
+        if is_in_openais_directory(file) or (is_named_as_in_openais(file, environ) and not is_later_form):
             admit_ais(admitted)
         if is_in_openais_directory(file):
             from_directory(os.path.join(os.path.dirname(DEFAULT_PATH), "uidgid.d"), admitted, reading)

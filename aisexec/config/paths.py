@@ -28,8 +28,8 @@ def is_in_openais_directory(main_file: str) -> bool:
     return os.path.dirname(os.path.abspath(main_file)) == OPENAIS_DIRECTORY
 
 
-def admits_ais(main_file: str, environ: Mapping[str, str]) -> bool:
-    """Return True if the main file is found as in OpenAIS, whose documents admit the user and group `ais`.
+def is_named_as_in_openais(main_file: str, environ: Mapping[str, str]) -> bool:
+    """Return True if the variable of OpenAIS, whose documents admit the account `ais`, names the main file.
 
     The variable counts only with an absolute path, because a reload runs in another directory. For
     /etc/corosync, corosync's documents promise that only root and `uidgid` are admitted.
@@ -37,7 +37,7 @@ def admits_ais(main_file: str, environ: Mapping[str, str]) -> bool:
     path = os.path.abspath(main_file)
     is_named = path == os.path.normpath(environ.get(OPENAIS_VARIABLE, ""))
     is_of_corosync = os.path.dirname(path) == os.path.dirname(DEFAULT_PATH)
-    return is_in_openais_directory(path) or (is_named and not is_of_corosync)
+    return is_named and not is_of_corosync
 
 
 def key_path(main_file: str) -> str:

@@ -82,7 +82,8 @@ def test_guard_keeps_the_terminal_of_the_foreground_and_the_journal(machine: Mac
 
 
 def test_variable_of_openais_admits_the_group_ais(machine: Machine) -> None:
-    machine.run("mv /etc/corosync/corosync.conf /root/openais.conf")
+    totem = f"bindnetaddr: {machine.address}\nmcastaddr: 239.255.7.7\nmcastport: 5405"
+    machine.write("/root/openais.conf", f"totem {{\n{totem}\n}}\n")
     machine.run("env OPENAIS_MAIN_CONFIG_FILE=/root/openais.conf aisexec")
     machine.run("aisctl status --wait")
     member = "setpriv --reuid=bob --regid=ais --clear-groups aisctl status"

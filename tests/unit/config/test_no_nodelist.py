@@ -175,3 +175,14 @@ def test_group_ais_is_admitted_by_the_file_that_the_variable_of_openais_names(
     loaded(etc, name=file)
     admitted = load(str(etc / file), {variable: value.format(etc=etc)}).admitted
     assert admitted.gids == ({502} if is_admitted else set())
+
+
+@pytest.mark.parametrize(
+    "rest", ["rights {\nlook: @ais\n}", "uidgid {\nuid: 7\n}", "nodelist {\nnode {\nnodeid: 1\n}\n}"]
+)
+def test_variable_of_openais_adds_no_access_to_a_file_of_a_later_form(
+    etc: Path, monkeypatch: pytest.MonkeyPatch, rest: str
+) -> None:
+    monkeypatch.setattr(accounts.grp, "getgrnam", {"ais": grp.struct_group(("ais", "x", 502, []))}.get)
+    file = loaded(etc, rest=rest, name="own.conf").path
+    assert load(file, {"OPENAIS_MAIN_CONFIG_FILE": file}).admitted.gids == set()
