@@ -180,4 +180,5 @@ def test_previous_release_refuses_the_change_but_can_miss_it(new_cluster: NewClu
     site.wait_for_tests("web-node2")
     site.wait(lambda: PASSWORD in (old.directory / "amf.conf").read_text().partition("# ")[0])
     assert "its check" not in site.logs()
+    assert PASSWORD not in site.logs()
     assert cluster[1].log.text(0).count("web on node2: active") == 1
