@@ -11,6 +11,8 @@ from itertools import takewhile
 from posixpath import basename
 from typing import Final, NamedTuple
 
+from aisexec_guard.core.time_spans import parse_time_span
+
 CLIENTS: Final = ("docker", "podman", "podman-remote", "nerdctl", "docker-compose", "podman-compose")
 _ENGINE_UNITS: Final = frozenset(
     {
@@ -32,13 +34,19 @@ _IN_CALLERS_CGROUP: Final = frozenset({"split", "disabled"})
 Quadlet passes the first, but its `PodmanArgs=` can override that with a further option.
 """
 _REMOTE_OPTIONS: Final = ("--remote", "-r", "--url", "--connection", "-c")
+_MAY_DETACH: Final = re.compile(r"(?:^| )(?:--detach|-[a-zA-Z]*d|\$)|(?<![&>])&(?![&>])")
+"""Matches an option that detaches, a variable that may hold such an option, or a shell's background job."""
 
 _STOPS: Final = ("ExecStop", "ExecStopPost")
 _REQUIRES: Final = ("Requires", "Requisite", "BindsTo")
-CONTAINER_PROPERTIES: Final = ("ExecStart", *_STOPS, *_REQUIRES)
+_TIMES: Final = tuple(f"{edge}TimestampMonotonic" for edge in ("InactiveExit", "ActiveExit", "InactiveEnter"))
+"""The microseconds at which a unit's start began, its stop began, and its stop ended."""
+CONTAINER_PROPERTIES: Final = ("ExecStart", *_STOPS, *_REQUIRES, "TimeoutStopUSec", *_TIMES)
 """The properties of a unit that this module reads. Each command is one line of its property's value."""
 _COMMAND: Final = re.compile(r"\{ path=(.*?) ; argv\[\]=\S*(.*?) ; ignore_errors=")
-_FAILED_RUN: Final = re.compile(r" ; code=(?:killed|dumped|exited ; status=[1-9])")
+_TIMER_LEAD: Final = 1.0
+"""The seconds by which the timer of a stop may precede its timestamp, as systemd forks between the two."""
+_UNCONFIRMED_RUN: Final = re.compile(r" ; code=(?!exited ; status=0)")
 
 
 class Start(NamedTuple):
@@ -70,7 +78,7 @@ def starts_in(command: Sequence[str]) -> Iterator[Start]:
 def stops_container(properties: Mapping[str, str]) -> bool:
     """Return True if a unit has a container that only the unit's stop commands can end."""
     stops = _commands(properties, *_STOPS)
-    starts = _starts_of(properties)
+    starts = [start for command in _commands(properties, "ExecStart") for start in starts_in(command)]
     if not stops:
         return False
     if starts:
@@ -80,19 +88,31 @@ def stops_container(properties: Mapping[str, str]) -> bool:
 
 
 def has_interrupted_stop(properties: Mapping[str, str]) -> bool:
-    """Return True if systemd has ended the stop of a container at TimeoutStopSec. This also reads Result."""
-    has_failed = any(_FAILED_RUN.search(properties.get(name, "")) for name in _STOPS)
-    return has_failed and properties.get("Result") == "timeout" and stops_container(properties)
+    """Return True if systemd may have ended a container's stop at TimeoutStopSec. This also reads Result.
+
+    TimeoutStartSec and RuntimeMaxSec give the same result. systemd forgets how the commands have ended at
+    each daemon-reload, so the length of the stop tells these cases apart.
+    """
+    if properties.get("Result") != "timeout" or not stops_container(properties):
+        return False
+    runs = "\n".join(properties.get(name, "") for name in _STOPS)
+    started, stopped, ended = (int(properties.get(name) or 0) / 1e6 for name in _TIMES)
+    timeout = parse_time_span(properties.get("TimeoutStopUSec", ""))
+    has_lasted = started < stopped and ended - stopped + _TIMER_LEAD >= timeout
+    return " ; code=killed" in runs or (has_lasted and _UNCONFIRMED_RUN.search(runs) is not None)
 
 
 def unstopped_container(properties: Mapping[str, str]) -> Start | None:
     """Return the start of a container that outlives its unit, because the unit has no stop command."""
-    outside = (start for start in _starts_of(properties) if not start.stays_in_cgroup)
-    return None if _commands(properties, *_STOPS) else next(outside, None)
-
-
-def _starts_of(properties: Mapping[str, str]) -> list[Start]:
-    return [start for command in _commands(properties, "ExecStart") for start in starts_in(command)]
+    if _commands(properties, *_STOPS):
+        return None
+    for command in _commands(properties, "ExecStart"):
+        # systemd waits for the commands of such a unit, and an attached `run` waits for its container's exit.
+        is_awaited = properties.get("Type") == "oneshot" and not _MAY_DETACH.search(" ".join(command))
+        for start in starts_in(command):
+            if not (start.stays_in_cgroup or (is_awaited and start.verb == "run")):
+                return start
+    return None
 
 
 def _commands(properties: Mapping[str, str], *names: str) -> list[list[str]]:

@@ -29,7 +29,9 @@ SHARED = {
     "aisexec.version",
 }
 
-UNIT_DEFINITION = {f"aisexec_guard.core.{name}" for name in ("containers", "unit_members", "unit_names")}
+UNIT_DEFINITION = {
+    f"aisexec_guard.core.{name}" for name in ("containers", "time_spans", "unit_members", "unit_names")
+}
 
 BELOW_SERVICES = {
     *UNIT_DEFINITION,

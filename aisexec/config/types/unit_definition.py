@@ -30,7 +30,7 @@ _CREATES_IN: Final = {
 _PROPERTIES: Final = (
     "Names", "LoadState", "ActiveState", "NeedDaemonReload", "User", "Group", "DynamicUser",
     "WorkingDirectory", "EnvironmentFiles", "ExecStart", *_PREPARATIONS, *_WANTS, *_STARTED_BY, *_OWN_FILES,
-    *_CREATES_IN, *_MOUNTS_FOR, "ExecStop", "ExecStopPost",
+    *_CREATES_IN, *_MOUNTS_FOR, "ExecStop", "ExecStopPost", "Type",
 )  # fmt: skip
 
 SHOW_DEFINITION: Final = ("systemctl", "show", f"--property={','.join(_PROPERTIES)}", "--")

@@ -87,6 +87,23 @@ def test_container_that_nothing_stops_is_found(start, line):
     assert parse_unit_types(["web"], shown(start)) == {"web": False}
 
 
+@pytest.mark.parametrize(
+    ("start", "is_left"),
+    [
+        ("/usr/bin/docker run --rm amazon/aws-cli route53 change-resource-record-sets", False),
+        ("/bin/sh -c cd /srv && docker compose run --rm migrate 2>&1", False),
+        ("/usr/bin/docker run -itd nginx", True),
+        ("/usr/bin/docker run --detach=true nginx", True),
+        ("/usr/bin/docker run $OPTIONS nginx", True),
+        ("/bin/sh -c docker run nginx &", True),
+        ("/usr/bin/docker start web", True),
+    ],
+)
+def test_oneshot_unit_needs_no_stop_for_a_container_that_has_exited(start, is_left):
+    output = shown(start).replace("Type=simple", "Type=oneshot")
+    assert (UnitDefinition(output).unstopped_container is not None) == is_left
+
+
 def test_previous_release_differs_only_for_units_that_nothing_else_makes_awaited():
     oneshot = AWAITED["compose"].replace("Type=simple", "Type=oneshot")
     output = abridge(f"{AWAITED['docker']}\n\n{oneshot}\n\n{KILLED['nginx']}")
@@ -106,18 +123,27 @@ def test_output_that_lacks_its_beginning_is_recognised():
     assert not is_truncated(["web"], "")
 
 
+FORGOTTEN = "code=(null) ; status=0/0"
+
+
 @pytest.mark.parametrize(
-    ("result", "end", "is_stopped"),
+    ("result", "end", "stop_began", "is_stopped"),
     [
-        ("timeout", "code=killed ; status=15/TERM", False),
-        ("timeout", "code=exited ; status=143", False),
-        ("timeout", "code=exited ; status=0", True),  # only the client of ExecStart has hung
-        ("timeout", "code=(null) ; status=0/0", True),  # the start has timed out
-        ("exit-code", "code=exited ; status=1", True),  # the container had already exited
+        ("timeout", "code=killed ; status=15/TERM", 110, False),
+        ("timeout", "code=exited ; status=143", 110, False),
+        ("timeout", FORGOTTEN, 110, False),  # another unit's stop has caused a daemon-reload
+        ("timeout", "code=exited ; status=0", 110, True),  # only the client of ExecStart has hung
+        ("timeout", FORGOTTEN, 0, True),  # the start has timed out
+        ("timeout", "code=exited ; status=1", 50, True),  # the same, and `docker rm` has found no container
+        ("timeout", FORGOTTEN, 190, True),  # RuntimeMaxSec has expired
+        ("exit-code", "code=exited ; status=1", 110, True),  # the container had already exited
     ],
 )
-def test_failed_unit_is_stopped_unless_systemd_has_ended_its_stop_command(result, end, is_stopped):
+def test_failed_unit_is_stopped_unless_systemd_has_ended_its_stop(result, end, stop_began, is_stopped):
     output = AWAITED["docker"].replace("status=0/0", end).replace("ActiveState=active", "ActiveState=failed")
+    for edge, seconds in {"InactiveExit": 100, "ActiveExit": stop_began, "InactiveEnter": 200}.items():
+        output += f"\n{edge}TimestampMonotonic={seconds * 10**6}"
+    output += "\nTimeoutStopUSec=1min 30s"
     (member,) = find_members("web", (), [abridge(f"{output}\nResult={result}\n\n{ROOT}")])
     assert member.is_stopped == is_stopped
     assert ("reset-failed web.service" in member.state) != is_stopped

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 from aisexec.config.types.cluster import DEFAULT_TIMES, Component
 from aisexec.services.base.programs import Command, Ran
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
+from aisexec_guard.core.time_spans import parse_time_span
 from aisexec_guard.core.unit_members import SHOW_START_TIMEOUT, STOPPED_STATES, parse_properties
 
 IS_ACTIVE: Final = ("systemctl", "is-active")
@@ -34,19 +34,10 @@ SHOW_TIMEOUT: Final = 5.0
 UNLIMITED_TIMEOUT: Final = 600.0
 """The start or stop timeout in seconds of a systemd unit that has none. A job that hangs must still end."""
 
-_SECONDS: Final = {
-    "us": 1e-6, "ms": 1e-3, "s": 1, "min": 60, "h": 3600, "d": 86_400, "w": 604_800, "month": 2_629_800,
-    "y": 31_557_600,
-}  # fmt: skip
-_SPAN: Final = re.compile(rf"([0-9]{{1,9}}(?:\.[0-9]+)?)({'|'.join(_SECONDS)})")
-
 
 def parse_timeout(output: str) -> float:
     """Return the seconds in a timeout that systemctl shows, such as "1min 30s", or 0 if it has none."""
-    if output.strip() == "infinity":
-        return UNLIMITED_TIMEOUT
-    spans = map(_SPAN.fullmatch, output.split())
-    return sum(float(span[1]) * _SECONDS[span[2]] for span in spans if span)
+    return parse_time_span(output, infinity=UNLIMITED_TIMEOUT)
 
 
 def own_start_timeout(env: UnitEnvironment, component: Component) -> Task:
