@@ -26,6 +26,7 @@ _UNNAMED: Final = tuple(
         re.compile,
         (
             r"://[^\s/:@]*:(\S+)@",
+            r"(?i)http://([^\s/:@]+)@",
             rf"(?i)\b(?:bearer|basic|authorization:)\s+(?!bearer\s|basic\s)({_WORD})",
             rf"(?<![\w-])-[pP](?!\s+(?:[-/]|\d{{1,5}}(?:[:.]\d{{1,5}})*(?:\s|$)))\s*({_WORD})",
             rf"\b(?:redis|valkey)-cli\s(?:.*?\s)?-a\s+({_WORD})",
@@ -36,6 +37,7 @@ _UNNAMED: Final = tuple(
 """The secrets that have no name. The value of -p is shown if it is a port or a path."""
 
 _URL_PATH: Final = re.compile(r"://[^\s/]*/(\S+)")
+_URL_QUERY: Final = re.compile(r"://[^\s?]*\?(\S+)")
 _CHECK_OF_URL: Final = re.compile(r"\s*\w*check\s*=\s*\w+://")
 _OF_ALERT: Final = re.compile(
     r"(?:^|[{#])\s*(?:alert(?=\s*[=:])|webhook\w*|header|recipient)\b[\s=:]*(.+)"
@@ -86,7 +88,7 @@ def _shown(lines: list[str], *, is_in_alert: bool) -> Iterator[str]:
 
 
 def _secrets(text: str) -> Iterator[Span]:
-    for pattern in (_OF_ALERT, *_UNNAMED):
+    for pattern in (_OF_ALERT, _URL_QUERY, *_UNNAMED):
         yield from (found.span(1) for found in pattern.finditer(text))
     if not _CHECK_OF_URL.match(text):  # the path of a webhook is its password
         yield from (found.span(1) for found in _URL_PATH.finditer(text))
