@@ -7,7 +7,7 @@ If a lock is not free, the response carries a ticket.  The client then sends WAI
 connection, so that this one stays free for other threads.  The result is kept for one WAIT from the same
 process.  If the WAIT's connection closes, the lock request is cancelled.
 
-Three forms save calls:
+Three forms save calls, and none changes the messages between nodes:
 
 * A name may follow LOCK or LOCK_ASYNC. Unless that resource is open, the daemon opens it first.
 * BATCH has up to 256 LOCK_ASYNC, UNLOCK and RESOURCE_CLOSE requests. The daemon runs them in order, and

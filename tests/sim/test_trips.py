@@ -44,7 +44,7 @@ TRIPS = {
     "saMsgMessageSendReceive": (2.05, 2.27),
     "stream of saMsgMessageSendAsync": (0.07, 0.95),
     "stream with its reader": (0.14, 1.0),
-    "lock on a new name": (1.0, 2.06),
+    "lock on a new name": (1.06, 4.0),
 }
 
 LATENCY = 0.00005

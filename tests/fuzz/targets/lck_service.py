@@ -93,8 +93,6 @@ def _messages() -> list[bytes]:
         encode(messages.SetClaim(5, 4, Claim.OWN, 0)),
         encode(messages.Holdings(5, 4, ((b"r", True), (b"other", False)))),
         encode(messages.Horizon(5, 9)),
-        encode(messages.OpenAndRequest(messages.LockRequest(5, b"s", 11, 10, 1, 1, 0, 7, LckMode.SHARED, 0))),
-        encode(messages.CloseIdle(5, ((b"s", 10), (b"other", 12)))),
         encode(messages.Leave(5)),
     ]
 

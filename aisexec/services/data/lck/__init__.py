@@ -9,21 +9,6 @@ A client's own node may withhold a grant that the table has made. It does so whi
 the current claim would not allow that grant, and for one second after a merge has dropped the resource's
 holder.
 
-Combined messages
------------------
-
-From LEVEL_2_1_0, a lock on a new name takes two messages: `OpenAndRequest` and `Unlock`. The library keeps
-the handle open, and later closes 16 handles in one batch, which becomes one `CloseIdle`.
-
-Either message can still be in Totem's send queue when an older node joins. That node drops it, so all other
-members ignore it too. Its sender then repeats it as `Open` and `LockRequest`, or as `Close`. The sender's
-later messages overtake these, so none of them may depend on the ignored one:
-
-* A request or a handle that its client has given up meanwhile is not repeated.
-* The node's further requests for that resource wait until `OpenAndRequest` is delivered, and so keep their
-  order. To make that wait rare, only a resource that does not exist yet gets this message.
-* `CloseIdle` never releases a lock.
-
 Failover of a lock
 ------------------
 

@@ -19,7 +19,6 @@ from aisexec.services.data.lck.messages import (
     SERVICE,
     CheckDeadlock,
     Close,
-    CloseIdle,
     Entry,
     Escalate,
     ExpireNode,
@@ -29,7 +28,6 @@ from aisexec.services.data.lck.messages import (
     Leave,
     LockRequest,
     Open,
-    OpenAndRequest,
     Operation,
     Purge,
     RenewLease,
@@ -63,8 +61,6 @@ class Function(IntEnum):
     STATE = 12
     HOLDINGS = 13
     HORIZON = 14
-    OPEN_AND_REQUEST = 15
-    CLOSE_IDLE = 16
 
 
 class LckOp(NamedTuple):
@@ -79,7 +75,7 @@ class LckOp(NamedTuple):
 
 
 class LckDetails(NamedTuple):
-    """Layout of a lock's owner, mode and flags. It follows the name in REQUEST and OPEN_AND_REQUEST."""
+    """Layout of a lock's owner, mode and flags. It follows the name in a REQUEST."""
 
     opened: U64
     client: U64
@@ -109,8 +105,6 @@ LCK_ENTRY = Layout(LckEntry, align=0)
 _NO_DETAILS: Final = LckDetails(0, 0, 0, 0, 0, 0, 0, 0)
 _HELD: Final = struct.Struct("<H?")
 """An entry of HOLDINGS: the size of the name that follows, and whether the lock is exclusive."""
-_HANDLE: Final = struct.Struct("<HQ")
-"""An entry of CLOSE_IDLE: the size of the name that follows, and the handle's serial number."""
 _MODES: Final = frozenset(map(int, LckMode))
 
 # Every lock and unlock passes through here, so the structs are used without building the layouts' tuples,
@@ -134,9 +128,9 @@ def _pack(
     return _OP.pack(_IDS[function], size, time, serial, detail, nodeid, len(name)) + name + tail
 
 
-def _pack_request(m: LockRequest, function: Function = Function.REQUEST) -> bytes:
+def _pack_request(m: LockRequest) -> bytes:
     details = _DETAILS.pack(m.open_serial, m.client, m.thread, m.signal, m.pid, m.mode, m.flags, 0)
-    return _pack(function, m.time, m.name, m.serial, tail=details)
+    return _pack(Function.REQUEST, m.time, m.name, m.serial, tail=details)
 
 
 def _pack_holdings(m: Holdings) -> bytes:
@@ -144,17 +138,10 @@ def _pack_holdings(m: Holdings) -> bytes:
     return _pack(Function.HOLDINGS, m.time, serial=m.ring_seq, tail=tail)
 
 
-def _pack_close_idle(m: CloseIdle) -> bytes:
-    tail = b"".join([_HANDLE.pack(len(name), serial) + name for name, serial in m.handles])
-    return _pack(Function.CLOSE_IDLE, m.time, tail=tail)
-
-
 _ENCODERS: Final[Mapping[type, Callable[[Any], bytes]]] = {
     Open: lambda m: _pack(Function.OPEN, m.time, m.name, m.serial, LckOpenFlag.CREATE if m.create else 0),
     Close: lambda m: _pack(Function.CLOSE, m.time, m.name, m.serial),
     LockRequest: _pack_request,
-    OpenAndRequest: lambda m: _pack_request(m.request, Function.OPEN_AND_REQUEST),
-    CloseIdle: _pack_close_idle,
     Unlock: lambda m: _pack(Function.UNLOCK, m.time, serial=m.serial),
     Escalate: lambda m: _pack(Function.ESCALATE, m.time, serial=m.serial),
     ForceRelease: lambda m: _pack(
@@ -244,25 +231,15 @@ def decode_set_claim(data: bytes) -> SetClaim:
     return SetClaim(op[_TIME], op[_SERIAL], Claim.decode(op[_DETAIL]), op[_NODEID])
 
 
-def _named(data: bytes, entry: struct.Struct) -> tuple[tuple[bytes, Any], ...]:
-    """Return the name and the value of each entry that follows LCK_OP."""
-    at, pairs = _OP.size, []
-    while at + entry.size <= len(data):
-        size, value = entry.unpack_from(data, at)
-        at += entry.size + size
-        pairs.append((data[at - size : at], value))
-    if at != len(data):
-        raise AnomalyError(f"a list of resources cannot have {len(data)} bytes")
-    return tuple(pairs)
-
-
 def decode_holdings(data: bytes) -> Holdings:
-    op = _OP.unpack_from(data)
-    return Holdings(op[_TIME], op[_SERIAL], _named(data, _HELD))
-
-
-def decode_close_idle(data: bytes) -> CloseIdle:
-    return CloseIdle(_OP.unpack_from(data)[_TIME], _named(data, _HANDLE))
+    op, at, held = _OP.unpack_from(data), _OP.size, []
+    while at + _HELD.size <= len(data):
+        size, is_exclusive = _HELD.unpack_from(data, at)
+        at += _HELD.size + size
+        held.append((data[at - size : at], is_exclusive))
+    if at != len(data):
+        raise AnomalyError(f"a report of locks cannot have {len(data)} bytes")
+    return Holdings(op[_TIME], op[_SERIAL], tuple(held))
 
 
 def decode_horizon(data: bytes) -> Horizon:

@@ -31,7 +31,7 @@ from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.exchange import STATE_HEAD, Exchange, Origin, State
 from aisexec.services.base.exit import ExitWait, Reason, Stage
 from aisexec.services.base.lease import Lease
-from aisexec.services.base.messages import LEVEL_2_1_0, exec_id
+from aisexec.services.base.messages import exec_id
 from aisexec.services.base.serials import MICROSECOND, Key
 from aisexec.services.base.service import Client, Context, Message, Request, Service
 from aisexec.services.base.slices import Job
@@ -49,7 +49,6 @@ from aisexec.services.data.lck.messages import (
     ExpireNode,
     Horizon,
     Leave,
-    LockRequest,
     RenewLease,
     SetClaim,
 )
@@ -222,8 +221,6 @@ class Lck(Service):
             Function.OPEN: self._on_open,
             Function.CLOSE: self._on_close,
             Function.REQUEST: self._on_request,
-            Function.OPEN_AND_REQUEST: self._on_open_and_request,
-            Function.CLOSE_IDLE: self._on_close_idle,
             Function.UNLOCK: self._on_unlock,
             Function.ESCALATE: self._on_escalate,
             Function.FORCE_RELEASE: self._on_force_release,
@@ -242,46 +239,21 @@ class Lck(Service):
 
     def _on_open(self, nodeid: int, data: bytes) -> None:
         message = codec.decode_open(data)
-        self._open(nodeid, message.name, message.serial, create=message.create)
-
-    def _open(self, nodeid: int, name: bytes, serial: int, *, create: bool) -> None:
         error = CsError.OK
         if self.table.opens >= LCK_OPENS_MAX and self.table.has_opens(LCK_OPENS_MAX):
             error = CsError.NO_RESOURCES
-        elif not self.table.open(name, _make(Key, (nodeid, serial)), create=create):
+        elif not self.table.open(message.name, Key(nodeid, message.serial), create=message.create):
             error = CsError.NOT_EXIST
         if nodeid == self.context.nodeid:
-            self._requests.on_opened(serial, error)
+            self._requests.on_opened(message.serial, error)
 
     def _on_close(self, nodeid: int, data: bytes) -> None:
         message = codec.decode_close(data)
         self.table.close(message.name, Key(nodeid, message.serial), message.time)
         self._notify_clients()
 
-    def _on_close_idle(self, nodeid: int, data: bytes) -> None:
-        time, handles = codec.decode_close_idle(data)
-        if self.context.protocol_level >= LEVEL_2_1_0:
-            for name, serial in handles:
-                self.table.close(name, _make(Key, (nodeid, serial)), time)
-            self._notify_clients()
-        elif nodeid == self.context.nodeid:
-            for name, serial in handles:
-                self._outbox.send(Close(self.context.wall_time, name, serial))
-
-    def _on_open_and_request(self, nodeid: int, data: bytes) -> None:
-        message = codec.decode_request(data)
-        if self.context.protocol_level >= LEVEL_2_1_0:
-            self._open(nodeid, message.name, message.open_serial, create=True)
-            self._request(nodeid, message)
-        elif nodeid == self.context.nodeid:
-            self._requests.repeat_in_parts(message)
-        if nodeid == self.context.nodeid:
-            self._requests.send_behind(message.name)
-
     def _on_request(self, nodeid: int, data: bytes) -> None:
-        self._request(nodeid, codec.decode_request(data))
-
-    def _request(self, nodeid: int, message: LockRequest) -> None:
+        message = codec.decode_request(data)
         lock = message.to_lock(nodeid)
         self.table.request(message.name, lock)
         if not self._synchronised:

@@ -56,23 +56,6 @@ class LockRequest(NamedTuple):
         return Lock(key, opened, make(Owner, (sender, client, thread)), pid, mode, flags, time, signal)
 
 
-class OpenAndRequest(NamedTuple):
-    """Opens the handle of `request`, creates its resource if necessary, and requests the lock.
-
-    It needs LEVEL_2_1_0.
-    """
-
-    request: LockRequest
-
-
-class CloseIdle(NamedTuple):
-    """Closes handles of the sender that have no locks or requests. It needs LEVEL_2_1_0."""
-
-    time: int
-    handles: tuple[tuple[bytes, int], ...]
-    """Pairs of a resource's name and the handle's serial number."""
-
-
 class Unlock(NamedTuple):
     """Releases the sender's lock `serial`, or cancels it if it is still waiting."""
 
@@ -159,7 +142,7 @@ class Horizon(NamedTuple):
 
 Operation = (
     Open | Close | LockRequest | Unlock | Escalate | CheckDeadlock | ForceRelease | Purge
-    | ExpireNode | Leave | SetClaim | RenewLease | Holdings | Horizon | OpenAndRequest | CloseIdle
+    | ExpireNode | Leave | SetClaim | RenewLease | Holdings | Horizon
 )  # fmt: skip
 
 

@@ -3,26 +3,21 @@
 from __future__ import annotations
 
 from aisexec.services.base import outbox
-from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.base.service import Context
 from aisexec.services.data.lck.codec import encode
 from aisexec.services.data.lck.limits import LCK_UNSENT_BYTES_MAX, LCK_UNSENT_MAX
 from aisexec.services.data.lck.messages import (
-    CloseIdle,
     ExpireNode,
     ForceRelease,
     Holdings,
     LockRequest,
-    OpenAndRequest,
     Operation,
     Purge,
     RenewLease,
     SetClaim,
 )
 
-SAFE = frozenset(
-    {LockRequest, OpenAndRequest, ForceRelease, Purge, ExpireNode, SetClaim, RenewLease, Holdings}
-)
+SAFE = frozenset({LockRequest, ForceRelease, Purge, ExpireNode, SetClaim, RenewLease, Holdings})
 """The messages that need safe delivery.
 
 Each extends a lease, or can cause a grant other than through a holder's own unlock. With agreed delivery, a
@@ -39,13 +34,3 @@ class Outbox(outbox.Outbox):
     def send(self, message: Operation) -> None:
         """Multicast a message, now or as soon as there is room."""
         self.submit([encode(message)], safe=type(message) in SAFE)
-
-    def try_send(self, message: OpenAndRequest | CloseIdle) -> bool:
-        """Multicast a combined message now. If this returns False, send its parts instead.
-
-        It is never queued here, because it could then wait for a ring that has an older member.
-        """
-        context = self._context
-        if self.closed or self._unsent or context.protocol_level < LEVEL_2_1_0:
-            return False
-        return context.multicast([encode(message)], safe=type(message) in SAFE)

@@ -20,16 +20,14 @@ from aisexec.services.base.service import Client, Context, Request
 from aisexec.services.base.tickets import Tickets
 from aisexec.services.base.timers import Alarm
 from aisexec.services.data.lck.admin import AdminRequests, resource_name
-from aisexec.services.data.lck.batches import Step, one_by_one, serve_batch
+from aisexec.services.data.lck.batches import Step, serve_batch
 from aisexec.services.data.lck.limits import LCK_CALLS_MAX, Limits
 from aisexec.services.data.lck.messages import (
     CheckDeadlock,
     Close,
-    CloseIdle,
     Escalate,
     LockRequest,
     Open,
-    OpenAndRequest,
     Purge,
     Unlock,
 )
@@ -138,10 +136,6 @@ class Requests:
         """The resources that these will create.  They count towards the limit, as a batch opens many."""
         self._pending: dict[int, PendingLock] = {}
         """Requests that have no final outcome yet, by serial number."""
-        self._busy: dict[int, int] = {}
-        """The number of these for each handle that has any, by the handle's serial number."""
-        self._behind: dict[bytes, list[int]] = {}
-        """The resources that have an OpenAndRequest in flight, each with the requests that wait for it."""
         self._tickets = Tickets[PendingLock](context)
         self.holders: dict[int, Holder] = {}
         """Holders of the locks granted to local clients, by serial number."""
@@ -160,9 +154,9 @@ class Requests:
         """Return the request handlers by request id."""
         admin = AdminRequests(self._context, self._table, self._outbox)
         steps: dict[int, Step] = {
-            LckRequest.LOCK_ASYNC: one_by_one(self._request_lock),
-            LckRequest.UNLOCK: one_by_one(self._release),
-            LckRequest.RESOURCE_CLOSE: self._close_resources,
+            LckRequest.LOCK_ASYNC: self._request_lock,
+            LckRequest.UNLOCK: self._release,
+            LckRequest.RESOURCE_CLOSE: self._close_resource,
         }
         handlers: dict[LckRequest, Callable[[Session, bytes], None]] = {
             LckRequest.RESOURCE_OPEN: self._open,
@@ -218,11 +212,11 @@ class Requests:
             self.drop_holder(serial)
             if (pending := self._pending.get(serial)) is not None:
                 self._report(serial, pending, Result.CLOSED)
-                self._forget(serial)
+                self._pending.pop(serial, None)
         for ticket in list(self._tickets.made_by(client.id)):
             self._tickets.drop(ticket)
         ticket = self._tickets.on_disconnect(client.id)
-        if (pending := self._forget(ticket)) is not None:
+        if (pending := self._pending.pop(ticket, None)) is not None:
             self._tickets.drop(ticket)
             self._timeouts.cancel(ticket)
             pending.session.locks.pop(pending.lock, None)
@@ -252,20 +246,16 @@ class Requests:
         if error is not CsError.OK or is_async:
             self._answer(session, LckRequest(request.id), error)
         if error is CsError.OK:
-            create = bool(request.flags)
-            opened = self._begin_open(session, request.resource, request.id, name, create=create)
-            self._send_open(opened, create=create)
+            self._send_open(session, request.resource, request.id, name, create=bool(request.flags))
 
-    def _begin_open(self, session: Session, number: int, call: int, name: bytes, *, create: bool) -> Opened:
+    def _send_open(self, session: Session, number: int, call: int, name: bytes, *, create: bool) -> Opened:
         serial = self._outbox.next_serial()
         opened = session.opens[number] = _make(Opened, (name, serial))
         self._opening[serial] = session, number, call, name
         if create and self._table.find(name) is None:
             self._new_names.add(name)
+        self._outbox.send(Open(self._context.wall_time, name, serial, create))
         return opened
-
-    def _send_open(self, opened: Opened, *, create: bool = True) -> None:
-        self._outbox.send(Open(self._context.wall_time, opened.name, opened.serial, create))
 
     def _exceeds_open_limits(self, session: Session, name: bytes) -> bool:
         if len(session.opens) >= self.limits.opens:
@@ -295,29 +285,14 @@ class Requests:
                     self._end_pending(pending.message.serial, pending, error)
 
     def _close(self, session: Session, message: bytes) -> None:
+        self._answer(session, LckRequest.RESOURCE_CLOSE, self._close_resource(session, message))
+
+    def _close_resource(self, session: Session, message: bytes) -> CsError:
         opened = session.opens.pop(LCK_RESOURCE_REQUEST.unpack(message).resource, None)
-        if opened is not None:
-            self._send_close(session, [opened])
-        self._answer(session, LckRequest.RESOURCE_CLOSE, CsError.BAD_HANDLE if opened is None else CsError.OK)
-
-    def _close_resources(self, session: Session, messages: Iterable[bytes]) -> list[CsError]:
-        # A malformed request must raise before any handle has left the session.
-        numbers = [LCK_RESOURCE_REQUEST.unpack(message).resource for message in messages]
-        found = [session.opens.pop(number, None) for number in numbers]
-        opens = tuple(filter(None, found))
-        combined = CloseIdle(self._context.wall_time, opens)
-        if not (self._are_idle(opens) and self._outbox.try_send(combined)):
-            self._send_close(session, opens)
-        return [CsError.BAD_HANDLE if opened is None else CsError.OK for opened in found]
-
-    def _are_idle(self, opens: Collection[Opened]) -> bool:
-        """Return True if there are handles, and closing them releases no lock and ends no request."""
-        here, resources, busy = self._context.nodeid, self._table.resources, self._busy
-        for name, serial in opens:
-            key = _make(Key, (here, serial))
-            if serial in busy or name not in resources or resources[name].opens.get(key) != {}:
-                return False
-        return bool(opens)
+        if opened is None:
+            return CsError.BAD_HANDLE
+        self._send_close(session, [opened])
+        return CsError.OK
 
     def _send_close(self, session: Session, opens: Collection[Opened]) -> None:
         """Multicast Close for each of `opens`.
@@ -350,9 +325,8 @@ class Requests:
         opened = session.opens.get(request.resource)
         if (error := self._check_lock(session, request, opened, name)) is not CsError.OK:
             return error
-        is_first = opened is None
         if opened is None:
-            opened = self._begin_open(session, request.resource, request.id, name, create=True)
+            opened = self._send_open(session, request.resource, request.id, name, create=True)
         serial = self._outbox.next_serial()
         client = session.client
         session.locks[request.lock] = serial
@@ -372,63 +346,11 @@ class Requests:
         )
         reply = Reply.EVENT if request.id == LckRequest.LOCK_ASYNC else Reply.RESPONSE
         self._pending[serial] = PendingLock(
-            client,
-            session=session,
-            resource=request.resource,
-            lock=request.lock,
-            reply=reply,
-            message=outgoing,
+            client, session=session, lock=request.lock, reply=reply, message=outgoing
         )
-        self._busy[opened.serial] = self._busy.get(opened.serial, 0) + 1
         self._policy.before_request(opened.name)
-        is_new = is_first and opened.name not in self._table.resources and opened.name not in self._behind
-        if is_new and self._outbox.try_send(OpenAndRequest(outgoing)):
-            self._behind[opened.name] = []
-            return CsError.OK
-        if is_first:
-            self._send_open(opened)
-        if opened.name in self._behind:
-            self._behind[opened.name].append(serial)
-        else:
-            self._outbox.send(outgoing)
+        self._outbox.send(outgoing)
         return CsError.OK
-
-    def repeat_in_parts(self, request: LockRequest) -> None:
-        """Send what is still wanted of an ignored OpenAndRequest. Its Unlock or Close may have gone ahead."""
-        if request.open_serial not in self._opening:
-            return
-        session, number, _, name = self._opening[request.open_serial]
-        opened = Opened(name, request.open_serial)
-        is_served = session.client.id in self.sessions and not self._is_leaving
-        if is_served and session.opens.get(number) == opened:
-            self._send_open(opened)
-        else:
-            self.on_opened(opened.serial, CsError.OK)
-        self._send_if_wanted(request.serial)
-
-    def send_behind(self, name: bytes) -> None:
-        """Send the requests that have waited for the delivery of this resource's OpenAndRequest."""
-        for serial in self._behind.pop(name, ()):
-            self._send_if_wanted(serial)
-
-    def _send_if_wanted(self, serial: int) -> None:
-        if (pending := self._pending.get(serial)) is None or self._is_leaving:
-            return
-        request = pending.message
-        is_open = pending.session.opens.get(pending.resource) == (request.name, request.open_serial)
-        if is_open and not pending.cancelled:
-            self._outbox.send(request._replace(time=self._context.wall_time))
-        else:
-            result = Result.NOT_QUEUED if pending.cancelled else Result.CLOSED
-            self.on_outcome(request.to_lock(self._context.nodeid), result)
-
-    def _forget(self, serial: int) -> PendingLock | None:
-        """Remove a request from the pending ones, and return it if it was there."""
-        if (pending := self._pending.pop(serial, None)) is not None:
-            handle = pending.message.open_serial
-            if others := self._busy.pop(handle) - 1:
-                self._busy[handle] = others
-        return pending
 
     def _check_lock(
         self, session: Session, request: LckLockRequest, opened: Opened | None, name: bytes
@@ -538,7 +460,7 @@ class Requests:
         else:
             self._tickets.complete(serial, _outcome(LckRequest.WAIT, error, status, number=number))
         if not waits:
-            self._forget(serial)
+            del self._pending[serial]
             self._timeouts.cancel(serial)
 
     def _notify_granted(self, pending: PendingLock, error: CsError, status: LckStatus, number: int) -> None:

@@ -54,8 +54,6 @@ class PendingLock(BlockedCall):
     """A lock request whose outcome is not yet decided, or not yet collected by its client."""
 
     session: Session
-    resource: int
-    """The client's number for the handle."""
     lock: int
     """The client's id for the lock."""
     reply: Reply

@@ -9,10 +9,15 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.calls import pack_request
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
-from aisexec_ipc.layouts.lck import LckRequest, LckStatus
+from aisexec_ipc.layouts.lck import LckMode, LckRequest, LckStatus
 from libais.lck._codec import close_request, unlock_request
-from tests.harness.shared.unit.lck import LockClient, Node, outcomes
-from tests.unit.services.data.lck.batch_calls import ask
+from tests.harness.shared.unit.lck import SECOND, LockClient, Node, outcomes
+
+
+def ask(number: int, name: bytes, resource: int | None = None) -> bytes:
+    layout = lck.LCK_LOCK_REQUEST
+    fields = resource or number, number, number, 0, SECOND, LckMode.EXCLUSIVE, 0
+    return layout.struct.pack(LckRequest.LOCK_ASYNC, layout.size + len(name), *fields) + name
 
 
 def errors_of(program: LockClient, *requests: bytes) -> list[int]:
@@ -38,6 +43,13 @@ def test_requests_of_a_batch_run_in_order_and_have_their_own_errors() -> None:
     assert errors_of(program, *expected) == list(expected.values())
     assert outcomes(node) == [(1, LckStatus.GRANTED)]
     assert (set(node.lck.table.resources), node.lck.table.opens) == ({b"r", b"a"}, 2)
+
+
+def test_later_request_does_not_overtake_the_second_one_for_a_new_name() -> None:
+    node = Node()
+    errors_of(LockClient(node, 1), ask(2, b"a"), unlock_request(2), ask(3, b"a"), ask(4, b"b"))
+    tokens = {resource.name: lock.number for resource, lock in node.lck.table}
+    assert 0 < tokens[b"a"] < tokens[b"b"]
 
 
 def test_names_in_flight_count_towards_the_limit() -> None:

@@ -123,25 +123,6 @@ def test_report_of_holdings_round_trips_and_is_rejected_if_it_is_truncated():
             codec.decode_holdings(data[:-missing])
 
 
-def test_open_and_request_has_the_fields_of_a_request_under_its_own_id():
-    request, _, wire = CASES[2]
-    data = codec.encode(messages.OpenAndRequest(request))
-    assert (data.hex(), codec.decode_request(data)) == ("0f" + wire[2:], request)
-
-
-def test_close_of_idle_handles_round_trips_and_is_rejected_if_it_is_truncated():
-    message = messages.CloseIdle(TIME, ((b"r", 9), (b"other", 10)))
-    data = codec.encode(message)
-    assert (data[0], data[codec.LCK_OP.size :].hex()) == (
-        16,
-        "010009000000000000007205000a000000000000006f74686572",
-    )
-    assert codec.decode_close_idle(data) == message
-    for missing in range(1, 15):
-        with pytest.raises(AnomalyError):
-            codec.decode_close_idle(data[:-missing])
-
-
 @pytest.mark.parametrize("value", [2, 4, 2**32 - 1])
 def test_unknown_claim_grants_nothing(value):
     data = codec.encode(messages.SetClaim(TIME, 12, value, 5))
