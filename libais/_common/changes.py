@@ -160,8 +160,9 @@ def with_callers_locks(method: Callable[P, Coroutine[Any, Any, T]]) -> Callable[
 
     @functools.wraps(method, assigned=("__name__", "__qualname__"))
     async def run(locks: tuple[Holding, ...], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        locks += held_locks.of_caller()  # those of the task that awaits the call
-        if not locks:
+        if (awaiting := held_locks.of_caller()) != locks:  # another task may await the call
+            locks += awaiting
+        if not locks or locks is recorded.get():
             return await method(*args, **kwargs)
         with Override(recorded, locks):
             return await method(*args, **kwargs)

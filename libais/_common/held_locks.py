@@ -195,10 +195,11 @@ class HeldLocks:
         """Return the locks that the current thread or task owns, has `entered`, or has had `recorded`."""
         notice_fork()
         holdings = recorded.get()
+        may_inherit = self._blocks and not holdings  # the recorded locks include the inherited ones
         for waiter in self._waiters.values() if self.by_owner else ():
             for group in self._groups(current_owner(waiter)):
                 holdings += (group.holding,)
-        return holdings + _inherited(holdings) if self._blocks else holdings
+        return holdings + _inherited(holdings) if may_inherit else holdings
 
 
 def _inherited(owned: tuple[Holding, ...]) -> tuple[Holding, ...]:

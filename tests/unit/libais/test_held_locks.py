@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import gc
 
@@ -9,7 +10,7 @@ import pytest
 
 from aisexec_ipc.waiting import default_waiter
 from libais._common import send_check
-from libais._common.changes import run_change
+from libais._common.changes import arun_change, run_change, with_callers_locks
 from libais._common.held_locks import held_locks, locks_in
 from libais._common.owners import current_owner
 from libais.errors import LockLostError, NotExistError, error_class
@@ -53,6 +54,28 @@ def test_change_runs_no_code_for_each_lock():
         counts.append(calls.total())
     assert counts[0] == counts[1]
     assert held_locks.of_caller()[0] is held_locks.of_caller()[0]
+
+
+def test_task_checks_an_inherited_lock_once_in_nested_calls():
+    @with_callers_locks
+    async def put():
+        await with_callers_locks(arun_change)("put", lambda: asyncio.sleep(0))
+
+    async def task():
+        with function_calls("libais") as calls:
+            await put()
+        return calls["libais._common.held_locks.Holding.has_lost"]
+
+    async def main():
+        lock = Handle().acquire()
+        held_locks.enter(lock)
+        assert await asyncio.create_task(task()) == 1
+        lock._set_lost()
+        with pytest.raises(LockLostError):
+            await asyncio.create_task(task())
+        held_locks.remove(lock)
+
+    asyncio.run(main())
 
 
 def test_change_is_stopped_by_the_locks_with_which_it_began():
