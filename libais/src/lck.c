@@ -396,6 +396,8 @@ SaAisErrorT saLckResourceLock(SaLckResourceHandleT lockResourceHandle, SaLckLock
         *lockStatus = (SaLckLockStatusT)response.status;
     if (result != SA_AIS_OK || response.status != SA_LCK_LOCK_GRANTED)
         (void)ais_handle_remove(lock);
+    else if (lockFlags & SA_LCK_LOCK_ORPHAN) /* no other program gets it when its daemon exits or is cut off */
+        lck_forget_lost(lock);
     else
         lck_record(lock);
     ais_handle_put(lock);

@@ -68,6 +68,9 @@ PROGRAMS = {
     "thread_under_lock": Program(COUNTER, TOTAL, burst=50),
     "c_counter": Program(COUNTER, TOTAL),
     "many_locks": Program({"updater": (2,)}, burst=1, is_timed=True),
+    "claiming_shards": Program({"claimer": (2,)}, (judge.all_done,), burst=1, is_timed=True),
+    "background_tasks": Program({"server": (2,)}, (judge.all_done,), burst=20),
+    "c_orphan_lock": Program({"importer": (2,)}, (judge.all_done,)),
     # Events
     "publishing_loop": Program({"publisher": (1,), "subscriber": (2,)}, EVENTS, burst=40_000, is_timed=True),
     "c_events": Program({"publisher": (1,), "subscriber": (2,)}, EVENTS, burst=40_000, is_timed=True),
@@ -75,6 +78,7 @@ PROGRAMS = {
     "cache_invalidation": Program({"editor": (1,), "server": (2, 3)}, (judge.shows_all_requests("server"),)),
     # The key-value store
     "swapping_counter": Program(COUNTER, TOTAL, burst=50),
+    "rate_limiter": Program(COUNTER, TOTAL, burst=50),
     "expiring_sessions": Program(
         {"login": (1, 3), "logout": (1, 3)}, (judge.all_done, judge.not_before(6), judge.not_after(6))
     ),
@@ -88,6 +92,10 @@ PROGRAMS = {
     # Dictionaries and checkpoints
     "popping_dictionary": Program({"shop": (1,), "redeemer": (2, 3)}, MESSAGES, burst=300),
     "text_values": Program({"shop": (1,), "worker": (3,)}, JOBS, burst=5),
+    "reopening_counter": Program(COUNTER, TOTAL, burst=20),
+    "volatile_registry": Program(
+        {"server": (1, 2, 3), "balancer": (1,)}, (judge.shows("balancer", ALL_NODES),), burst=1
+    ),
     "checkpoint_sections": Program(
         {"switch": (2,), "standby": (1, 3)}, (judge.shows_all_requests("standby"),)
     ),
