@@ -97,8 +97,8 @@ from libais.lck._idle import IdleResources
 from libais.lck._lease import LeaseWatch
 from libais.lck._lease_connection import LeaseConnection
 from libais.lck._locks import Leadership, Lock, Lost, give_up
-from libais.lck._resources import NoRoomError, assign_resource, close_retired, open_resource, with_resource
-from libais.lck._room import NoRoomInTimeError, Shortage, wait_for_room
+from libais.lck._resources import assign_resource, close_retired, open_resource, wait_for_room, with_resource
+from libais.lck._room import NoRoomError, NoRoomInTimeError, Shortage
 from libais.lck._threads import acquire_in_batch, release_in_batch
 from libais.lck._types import DeadlockError, LockedError, Mode, Taken
 from libais.lck._waiters import Waiters

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from aisexec_ipc._cleanup import LockGuard
 from aisexec_ipc.client import TOO_OLD
 from aisexec_ipc.layouts.lck import (
     BATCH_MAX,
@@ -32,19 +33,14 @@ from libais.errors import (
 )
 from libais.lck._codec import close_request
 from libais.lck._locks import Lock
+from libais.lck._room import NO_ROOM, ROOM_PAUSE, NoRoomError, time_for_room
 
 if TYPE_CHECKING:
     from libais.lck import Handle
 
 CLOSE_CALL: Final = "saLckResourceClose"
 
-NO_ROOM: Final = "too many lock names are open (limits: lck.opens and lck.resources)"
-
 T = TypeVar("T")
-
-
-class NoRoomError(NoResourcesError):
-    """The daemon opens no further resource, although the handle has closed its idle ones."""
 
 
 def assign_resource(handle: Handle, lock: Lock) -> bytes | None:
@@ -93,6 +89,19 @@ def open_resource(handle: Handle, lock: Lock) -> None:
             if not close_retired(handle):
                 advice = f"cannot lock {decode(lock.name)!r}: {NO_ROOM}"
                 raise NoRoomError(error.what, advice=advice) from None
+
+
+def wait_for_room(handle: Handle, lock: Lock, end: float | None) -> None:
+    """Give a resource to the refused request of a thread or greenlet."""
+    while not lock._resource:
+        with LockGuard(handle._turn_for_room) as turn:
+            if turn.acquire(True, time_for_room(lock, end)) and not handle._idle.lend(lock):
+                try:
+                    open_resource(handle, lock)
+                except NoRoomError:
+                    handle._shortage.note_refusal(lock)
+                    handle._waiter.sleep(ROOM_PAUSE)
+    handle._shortage.note_room()
 
 
 def close_retired(handle: Handle) -> bool:

@@ -9,19 +9,16 @@ from __future__ import annotations
 
 import math
 import time
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from aisexec_ipc import deadline
-from aisexec_ipc._cleanup import LockGuard
 from libais._common.held_locks import held_locks
 from libais._common.sa_types import decode
 from libais.errors import NoResourcesError, TimedOutError
 from libais.lck._codec import LOCK_CALL
 from libais.lck._locks import Lock
-from libais.lck._resources import NO_ROOM, NoRoomError, open_resource
 
-if TYPE_CHECKING:
-    from libais.lck import Handle
+NO_ROOM: Final = "too many lock names are open (limits: lck.opens and lck.resources)"
 
 ROOM_PAUSE: Final = 0.02
 """The seconds between a refusal and the next request's turn."""
@@ -31,6 +28,10 @@ QUIET_WAIT: Final = 2.0
 
 SLEEP_MAX: Final = 3600.0
 """The seconds for which a caller without a timeout sleeps at a time."""
+
+
+class NoRoomError(NoResourcesError):
+    """The daemon opens no further resource, although the handle has closed its idle ones."""
 
 
 class NoRoomInTimeError(NoResourcesError, TimedOutError):
@@ -76,16 +77,3 @@ def time_for_room(lock: Lock, end: float | None) -> float:
     if left <= 0:
         raise NoRoomInTimeError(what)
     return min(left, deadline.seconds_left(), SLEEP_MAX)
-
-
-def wait_for_room(handle: Handle, lock: Lock, end: float | None) -> None:
-    """Give a resource to the refused request of a thread or greenlet."""
-    while not lock._resource:
-        with LockGuard(handle._turn_for_room) as turn:
-            if turn.acquire(True, time_for_room(lock, end)) and not handle._idle.lend(lock):
-                try:
-                    open_resource(handle, lock)
-                except NoRoomError:
-                    handle._shortage.note_refusal(lock)
-                    handle._waiter.sleep(ROOM_PAUSE)
-    handle._shortage.note_room()

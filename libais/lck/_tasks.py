@@ -30,8 +30,8 @@ from libais.lck._batcher import Part
 from libais.lck._brief_call import BriefCall, can_call_briefly
 from libais.lck._codec import LOCK_CALL, lock_request, time_until
 from libais.lck._locks import Lock
-from libais.lck._resources import NoRoomError, assign_resource, with_resource
-from libais.lck._room import ROOM_PAUSE, NoRoomInTimeError, time_for_room
+from libais.lck._resources import assign_resource, with_resource
+from libais.lck._room import ROOM_PAUSE, NoRoomError, NoRoomInTimeError, time_for_room
 from libais.lck._waiters import Outcome
 from libais.lck._watch import READER_DELAY
 
