@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence, Set
-from typing import Protocol
+from typing import Protocol, cast
 
 from aisexec.config.types.cluster import Cluster
 from aisexec.config.types.options import ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.icmap import Icmap
 from aisexec.journal.steps import Step
+from aisexec.node.connections import Connections
 from aisexec.node.effects import (
     CloseClient,
     Event,
@@ -19,6 +20,7 @@ from aisexec.node.effects import (
     Shutdown,
     StoreExpectedVotes,
 )
+from aisexec.node.outgoing import Outgoing
 from aisexec.node.standstill import Standstill
 from aisexec.node.sync import Sync
 from aisexec.services.base.exit import ExitStatus, Stage, has_time_left
@@ -64,6 +66,8 @@ class Node(Protocol):
     totem: Totem
     sync: Sync
     standstill: Standstill
+    connections: Connections
+    outgoing: Outgoing
     buffers: Buffers
     machine: Machine
     links: Links | None
@@ -81,14 +85,7 @@ class Node(Protocol):
     def emit_event(self, event: EventEffect) -> None: ...
     def respond(self, client: int, message: bytes | tuple[Buffer, ...]) -> None: ...
     def tell(self, client: int, parts: tuple[Buffer, ...]) -> None: ...
-    def reached_limit(self, client: int) -> None: ...
-    @property
-    def batches(self) -> Batches: ...
-    def multicast(self, parts: Sequence[Buffer], *, safe: bool, tentative: bool = ...) -> bool: ...
-    def cancel_multicast(self, parts: Sequence[bytes]) -> bool: ...
     def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm: ...
-    def call_when_token_passed(self) -> None: ...
-    def pace_sync(self) -> None: ...
     def decide_quorum(self, quorate: bool) -> None: ...
     def read_configuration(self, done: Callable[[ConfigResult], None], task: FileTask | None) -> None: ...
     def write_journal(
@@ -230,13 +227,13 @@ class ServiceContext:
         self._executive.emit(ReopenLogs(client, done, failed))
 
     def multicast(self, parts: Sequence[Buffer], *, safe: bool = False) -> bool:
-        return self._executive.multicast(parts, safe=safe)
+        return self._executive.outgoing.multicast(parts, safe=safe)
 
     def multicast_tentatively(self, parts: Sequence[bytes]) -> bool:
-        return self._executive.multicast(parts, safe=False, tentative=True)
+        return self._executive.outgoing.multicast(parts, safe=False, tentative=True)
 
     def cancel_multicast(self, parts: Sequence[bytes]) -> bool:
-        return self._executive.cancel_multicast(parts)
+        return self._executive.outgoing.cancel(parts)
 
     @property
     def delivery_mark(self) -> int:
@@ -251,7 +248,7 @@ class ServiceContext:
 
     def respond(self, client: int, message: bytes) -> None:
         if message[_ERROR_AT] == _NO_RESOURCES:
-            self._executive.reached_limit(client)
+            self._executive.connections.log_reached_limit(client, self._executive.now)
         self._executive.respond(client, message)
 
     def respond_with(self, client: int, head: bytes, payload: Buffer) -> None:
@@ -264,7 +261,7 @@ class ServiceContext:
         self._executive.emit(Event(client, parts))
 
     def pace_sync(self) -> None:
-        self._executive.pace_sync()
+        self._executive.sync.is_paced = True
 
     def event_to_all(self, clients: Sequence[int], *parts: Buffer) -> None:
         if clients:
@@ -272,7 +269,7 @@ class ServiceContext:
 
     @property
     def batches(self) -> Batches:
-        return self._executive.batches
+        return cast("Batches", self._executive)  # `NodeState` is one
 
     def close(self, client: int, reason: str) -> None:
         self._executive.emit(CloseClient(client, reason))
@@ -299,7 +296,7 @@ class ServiceContext:
         self._executive.decide_quorum(quorate)
 
     def want_token(self) -> None:
-        self._executive.call_when_token_passed()
+        self._executive.totem.call_when_token_passed()
 
     def expect_request(self) -> None:
         self._executive.expected_requests += 1

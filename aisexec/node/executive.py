@@ -7,7 +7,6 @@ out. The daemon drives it with real sockets, and the simulator with virtual ones
 from __future__ import annotations
 
 import errno
-import struct
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import cast
@@ -16,20 +15,14 @@ from aisexec.config.types.cluster import Cluster
 from aisexec.config.types.options import ConfigResult, FileTask, Reconfiguration
 from aisexec.config.types.options import ExecutiveOptions as ExecutiveOptions
 from aisexec.exit_codes import ExitCode
-from aisexec.icmap import Icmap, TrackEvent
+from aisexec.icmap import Icmap
 from aisexec.journal.steps import Step
-from aisexec.limits import (
-    ADMISSION_VISITS,
-    LOG_INTERVAL,
-    QUEUE_CRITICAL_PERCENT,
-    QUEUE_RELAXED_PERCENT,
-)
-from aisexec.node import access, handover, learning, outdated
+from aisexec.limits import ADMISSION_VISITS, LOG_INTERVAL, QUEUE_CRITICAL_PERCENT, QUEUE_RELAXED_PERCENT
+from aisexec.node import learning, outdated
 from aisexec.node._dispatch import Dispatch
 from aisexec.node._state import NodeState
 from aisexec.node.arrival import Arrival
-from aisexec.node.bad_requests import check_size, refusal
-from aisexec.node.behind_barrier import BehindBarrier
+from aisexec.node.connections import Connections
 from aisexec.node.context import Buffers, ServiceContext
 from aisexec.node.early_consensus import GROUP_OFFERS, Offers
 from aisexec.node.effects import (
@@ -40,9 +33,11 @@ from aisexec.node.effects import (
     Reconfigured,
     Shutdown,
 )
+from aisexec.node.handover import Handover
 from aisexec.node.held_events import HeldEvents
+from aisexec.node.intake import Intake
 from aisexec.node.key_changes import KeyChanges
-from aisexec.node.rights import Rights, are_of_application, may_connect
+from aisexec.node.outgoing import Outgoing
 from aisexec.node.standstill import Standstill
 from aisexec.node.sync import Sync
 from aisexec.services._admission import MulticastAdmission
@@ -52,7 +47,7 @@ from aisexec.services.base.machine import Machine, NoMachine
 from aisexec.services.base.messages import EXEC_HEADER, GROUP_SERVICES, GROUP_SYNC, exec_id
 from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.base.programs import ProgramEvent
-from aisexec.services.base.service import Client, Message, Request, Service
+from aisexec.services.base.service import Message, Service
 from aisexec.services.base.slices import Slices
 from aisexec.services.base.timers import Alarm, Alarms
 from aisexec.services.corosync.cmap import runtime_keys
@@ -63,21 +58,11 @@ from aisexec.services.corosync.cpg.joinlist import MCAST
 from aisexec.services.data.evs.engine import Evs
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.registry import make_services
-from aisexec.totem.limits import LOOPBACK_ROUNDS_MAX, MESSAGE_SIZE_MAX
+from aisexec.totem.limits import LOOPBACK_ROUNDS_MAX
 from aisexec.totem.settings import Settings
-from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX, Totem
-from aisexec.totem.types import (
-    LOG_ERR,
-    LOG_NOTICE,
-    LOG_WARNING,
-    Configuration,
-    Log,
-)
-from aisexec_ipc._event_batch import Batches
-from aisexec_ipc.errors import CsError
-from aisexec_ipc.layout import Buffer
+from aisexec.totem.stack import Totem
+from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING, Configuration, Log
 from aisexec_ipc.layouts import quorum, votequorum
-from aisexec_ipc.layouts.headers import REQUEST_HEADER
 from aisexec_ipc.ratelimit import RateLimit
 
 
@@ -117,7 +102,6 @@ class Executive(NodeState):
         self.held = None
         self._held_events = HeldEvents(self)
         self.effects = []
-        self.clients = {}
         self._log_limit = RateLimit(LOG_INTERVAL)
         self._alarms = Alarms()
         self.slices = Slices(lambda: self.now, self.call_later)
@@ -133,9 +117,8 @@ class Executive(NodeState):
         services = self.services.values()
         self._senders = [s for s in services if type(s).on_token_passed is not Service.on_token_passed]
         """The services that override `token_passed`."""
-        self._by_socket = {s.socket: s for s in self.services.values() if s.socket is not None}
-        self._requests: dict[int, Mapping[int, Request]] = {n: s.requests() for n, s in self.services.items()}
-        self._tables = access.Tables(self._requests, self._deny)
+        self.connections = Connections(self.services, self.map, options.rights, self.emit)
+        self.clients = self.connections.clients
         self._messages: dict[int, Mapping[int, Message]] = {n: s.messages() for n, s in self.services.items()}
         self.sync = Sync(self, list(self.services.values()))
         self.standstill = Standstill(self.totem, self.sync, self.services)
@@ -144,7 +127,11 @@ class Executive(NodeState):
         self._key_changes = KeyChanges(self.map, self.emit)
         self._traffic = runtime_keys.Traffic()
         received = self._traffic.received
-        self.dispatch = Dispatch(self, self.multicasts, self._requests, received, self.admission)
+        self.dispatch = Dispatch(self, self.multicasts, self.connections.requests, received, self.admission)
+        self.intake = Intake(
+            self.connections, self.totem, self.sync, self.admission, self.dispatch, self.emit
+        )
+        self.outgoing = Outgoing(self.totem, self.sync, self._traffic.sent)
         self._absent: set[int] | None = None
         self._route_messages()
         self.totem.set_sink(self.dispatch)
@@ -160,29 +147,14 @@ class Executive(NodeState):
         )
         self._member_keys = runtime_keys.Members(self.map, lambda: self.options)
         runtime_keys.triggers(self.map, self._force_gather)
-        self._behind_barrier = BehindBarrier(self.totem, GROUP_SERVICES)
-        self._between_rings = False
-        """True between a transitional configuration and the following regular one."""
         self.ready = False
         """True once the node serves clients."""
         self._arrival = Arrival(nodeid, options, settings.token)
         self._is_loaded = self._has_quorum = False
         self._critical = False
-        self._first_ring_seq = ring_seq
+        self._handover = Handover(self.machine, self.totem, self.services, ring_seq)
         self.joined_in: dict[int, int] = {}
         """The sequence number of the ring in which each member last joined this node."""
-        self._met_while_leaving: set[int] | None = None
-        """The members of all rings since `prepare_leave`, or None before it."""
-
-    @property
-    def served(self) -> list[str]:
-        """The names of the sockets that clients connect to."""
-        return list(self._by_socket)
-
-    @property
-    def batches(self) -> Batches:
-        """Implements `Context.batches`."""
-        return self
 
     # ------------------------------------------------------------- inputs from the driver
 
@@ -194,8 +166,8 @@ class Executive(NodeState):
             for service in self.services.values():
                 service.restore()
             self._route_messages()
-            if text := self.machine.handed_over:
-                self._take_over(text)
+            if warning := self._handover.take_over():
+                self.emit(warning)
 
     def _route_messages(self) -> None:
         """Deliver messages to all services that are not absent."""
@@ -203,11 +175,6 @@ class Executive(NodeState):
         if absent != self._absent:
             self._absent = absent
             self.dispatch.route({n: table for n, table in self._messages.items() if n not in absent})
-
-    def _take_over(self, text: str) -> None:
-        if problem := handover.take_over(self.services.values(), self._first_ring_seq, text):
-            what = f"Ignoring what the previous daemon has handed over, because {problem}"
-            self.emit(Log("MAIN", LOG_WARNING, f"{what}. This node starts as after a crash"))
 
     def start(self, now: float) -> None:
         """Start the services and Totem, once the network is up."""
@@ -281,7 +248,7 @@ class Executive(NodeState):
     def prepare_leave(self, now: float) -> bool:
         """Let the services send their final messages before `leave`. Return True if there are any."""
         self.now = self.core.now = now
-        self._met_while_leaving = set(self.totem.members)
+        self._handover.on_leaving()
         sent = [service.on_leaving() for service in self.services.values()]
         self._ask_for_token()
         return any(sent)
@@ -291,20 +258,10 @@ class Executive(NodeState):
         """The factor for the times that an exit gives local processes to stop. The simulator lowers it."""
         return 1.0
 
-    @property
-    def has_unsent(self) -> bool:
-        """True while messages wait for the token."""
-        return self.totem.packer.staged or self.totem.frames_waiting() > 0 or self._behind_barrier.waiting
-
     def leave(self, now: float) -> None:
         """Send the leave message to the ring. The driver gives this executive no more frames or timers."""
         self.now = self.core.now = now
-        # A node that is behind may have helped to begin a term of which it knows nothing.
-        if self.machine.is_restarting and self._met_while_leaving and self.totem.is_up_to_date:
-            ring_seq = self.totem.ring_id.seq
-            has_left_others = self._met_while_leaving != {self.nodeid}
-            if text := handover.hand_over(self.services.values(), ring_seq, has_left_others=has_left_others):
-                self.machine.programs.hand_over(text)
+        self._handover.hand_over(self.nodeid)
         self.totem.leave(now)
 
     def take_effects(self) -> list[ExecutiveEffect]:
@@ -388,7 +345,7 @@ class Executive(NodeState):
             self._take_settings(new.settings)
             for service in self.services.values():
                 service.on_reconfigured(old, self.options)
-        self._review_clients()
+        self.connections.use_rights(self.options.rights)
         runtime_keys.note_rights_read(self.map, self.now)
         self.emit(Reconfigured(new.world))
 
@@ -420,135 +377,13 @@ class Executive(NodeState):
 
     def client_admit(self, service: str, pid: int, uid: int, gid: int) -> int:
         """Return 0 to accept a client, or the errno with which to refuse it."""
-        if not self.ready:
-            return errno.EAGAIN
-        if service not in self._by_socket:
-            return errno.ENOSYS
-        if self._by_socket[service].is_absent:
-            return errno.EAGAIN
-        limits = self._limits(uid, gid)
-        if limits is None or may_connect(limits, service):
-            return 0
-        if self._log_limit.allow(f"denied {uid}:{gid}", self.now) is not None:
-            self.emit(Log("MAIN", LOG_ERR, access.explain_denial(service, pid, uid, gid, limits)))
-        return errno.EACCES
-
-    def _limits(self, uid: int, gid: int) -> Rights | None:
-        return access.limits_of(self.map, self.options.rights, uid, gid)
-
-    def is_application(self, uid: int, gid: int) -> bool:
-        """Return True if this user's clients cannot use the reserves."""
-        return are_of_application(self._limits(uid, gid) or frozenset())
-
-    def _review_clients(self) -> None:
-        """Apply the rights of a new configuration to the open connections."""
-        for client, before in list(self.clients.values()):
-            engine = self._by_socket[before.socket or ""]
-            limits = self._limits(client.uid, client.gid)
-            if limits is None and before is engine:
-                continue
-            after = self._tables.service_for(engine, limits, before)
-            self.clients[client.id] = client, after
-            allowed = self._tables.allowed(after)
-            loses_reserve = not client.is_application and self.is_application(client.uid, client.gid)
-            if self._tables.allowed(before) - allowed or (engine.has_reserve and loses_reserve):
-                engine.on_access_withdrawn(client, allowed)
-
-    def _deny(self, client: Client) -> None:
-        self.emit(refusal(client.id, CsError.ACCESS))
-
-    def client_opened(
-        self, client_id: int, service: str, pid: int, uid: int, gid: int, event_size: int = MESSAGE_SIZE_MAX
-    ) -> None:
-        """Register a client that was accepted."""
-        client = Client(client_id, pid, uid, gid, event_size, self.is_application(uid, gid))
-        engine = self._by_socket[service]
-        self.clients[client_id] = (client, self._tables.service_for(engine, self._limits(uid, gid)))
-        engine.on_connected(client)
-        self.statistics.connection_changed(client_id, TrackEvent.ADD)
-
-    def client_hung_up(self, client_id: int, service: str) -> None:
-        """Note that a client has disconnected. Its backlog of requests precedes `client_closed`."""
-        self._by_socket[service].on_hung_up(self.clients[client_id][0])
+        return self.connections.admit(service, pid, uid, gid, self.now) if self.ready else errno.EAGAIN
 
     def client_closed(self, client_id: int, now: float) -> None:
-        """Unregister a client that has disconnected."""
+        """Unregister a client that has disconnected, and let its service announce that."""
         self.now = self.core.now = now
-        client, engine = self.clients.pop(client_id)
-        engine.on_disconnected(client)
-        self.statistics.connection_changed(client_id, TrackEvent.DELETE)
+        self.connections.close(client_id)
         self._ask_for_token()
-
-    def client_requests(self, client_id: int, messages: list[bytes], first: int, now: float) -> int:
-        """Handle a client's requests from `messages[first]` on, and return how many were taken.
-
-        Plain multicasts and requests with `Request.join` are taken as a batch, and any other request alone.
-        Zero means that the next request has to wait.
-        """
-        self.now = self.core.now = now
-        known = self.clients.get(client_id)
-        if known is None:
-            return len(messages) - first
-        engine = known[1]
-        head = engine.heads.get(client_id)
-        if head and (taken := self.take_multicasts(head, messages, first)):
-            return taken
-        if first + 1 < len(messages) and (taken := self.take_joined(*known, messages, first)):
-            return taken
-        if self.dispatch.request(known, messages[first]):
-            return 1
-        if not self.has_room_for(engine.socket or "", messages[first]):
-            return 0
-        self.client_request(client_id, messages[first], now)
-        return 1
-
-    def take_multicasts(self, head: bytes, messages: list[bytes], first: int) -> int:
-        """Take the leading plain multicasts, as many as `has_room_for` would allow."""
-        if self.sync.running:
-            return 0
-        return self.admission.take(self.totem, head, messages, first)
-
-    def take_joined(self, client: Client, engine: Service, messages: list[bytes], first: int) -> int:
-        """Take the leading requests that their service can handle together."""
-        if len(messages[first]) < REQUEST_HEADER.size:
-            return 0
-        request = self._requests[engine.id].get(_ident(messages[first])[0])
-        return 0 if request is None or request.join is None else request.join(client, messages, first)
-
-    def has_room_for(self, service: str, message: bytes) -> bool:
-        """Return True if a request can be handled now. Otherwise it stays in the client's ring.
-
-        A request that would never fit is accepted here, so that it gets an error.
-        """
-        request = self._request(self._by_socket[service], message)
-        if request is None or len(message) >= EXECUTIVE_MESSAGE_MAX:
-            return True
-        if not request.flow_control:
-            return not (request.needs_sync and self.sync.running)
-        return not self.sync.running and self.admission.has_room(self.totem.core, len(message))
-
-    def client_request(self, client_id: int, message: bytes, now: float) -> None:
-        """Validate and handle one request, which includes its header."""
-        self.now = self.core.now = now
-        known = self.clients.get(client_id)
-        if known is None:
-            return
-        client, engine = known
-        request = self._request(engine, message)
-        if request is None:
-            self.emit(refusal(client_id, CsError.INVALID_PARAM))
-        elif (rejection := check_size(client_id, request, message)) is not None:
-            self.emit(rejection)
-        elif request.flow_control and not self.has_room_for(engine.socket or "", message):
-            if request.answered:
-                self.emit(refusal(client_id, CsError.TRY_AGAIN))
-        else:
-            request.handler(client, message)
-
-    def _request(self, engine: Service, message: bytes) -> Request | None:
-        if len(message) < REQUEST_HEADER.size:
-            return None
-        return self._requests[engine.id].get(REQUEST_HEADER.unpack(message).id)
 
     def flow_level(self) -> int:
         """Return the flow control level for all clients: 0 is go, 2 is stop (docs/protocol/ipc.md 3.6)."""
@@ -583,14 +418,13 @@ class Executive(NodeState):
 
     def configuration(self, change: Configuration) -> None:
         """Pass on a configuration change that Totem delivers in total order."""
-        self._between_rings = change.transitional
+        self.outgoing.is_between_rings = change.transitional
         self.joined_in = {
             nodeid: change.ring_id.seq if nodeid in change.joined else self.joined_in.get(nodeid, 0)
             for nodeid in change.members
         }
-        if self._met_while_leaving is not None:
-            self._met_while_leaving.update(change.members)
-        self._behind_barrier.submit()
+        self._handover.on_members(change.members)
+        self.outgoing.submit_held()
         self._held_events.begin()
         self._member_keys.changed(change.left, change.joined)
         for line in learning.membership_lines(change, self.options.learned):
@@ -619,10 +453,6 @@ class Executive(NodeState):
             service.on_token_passed()
         self._ask_for_token()
 
-    def pace_sync(self) -> None:
-        """Implements `Context.pace_sync`."""
-        self.sync.is_paced = True
-
     def _ask_for_token(self) -> None:
         for service in self._senders:
             if service.wants_token:
@@ -638,28 +468,6 @@ class Executive(NodeState):
         service, function = ident >> 16, ident & 0xFFFF
         if service in self.services and not self.services[service].is_absent:
             self.anomaly(nodeid, f"message {function} of service {service} with {len(message)} bytes")
-
-    def multicast(self, parts: Sequence[Buffer], *, safe: bool, tentative: bool = False) -> bool:
-        """Implements `Context.multicast`.
-
-        Sending is refused between two rings. Such a message would go to the new ring before its services are
-        synchronised, and would overtake earlier messages of this node that others have not received yet.
-        """
-        if self._between_rings:
-            return False
-        if self.sync.last_barrier_sent:
-            taken = self._behind_barrier.add(parts, safe=safe)
-        else:
-            taken = self.totem.submit(GROUP_SERVICES, parts, safe=safe, tentative=tentative)
-        self._traffic.sent[_ident(parts[0])[0]] += taken
-        return taken
-
-    def cancel_multicast(self, parts: Sequence[bytes]) -> bool:
-        """Implements `Context.cancel_multicast`."""
-        if not self.totem.cancel(GROUP_SERVICES, parts):
-            return False
-        self._traffic.sent[_ident(parts[0])[0]] -= 1
-        return True
 
     @property
     def ring_has_quorum(self) -> bool:
@@ -698,7 +506,7 @@ class Executive(NodeState):
     def on_synchronised(self) -> None:
         """Resume serving clients, because all services are synchronised."""
         self.standstill.synchronised_at = self.now
-        self._behind_barrier.submit()
+        self.outgoing.submit_held()
         self.totem.synchronised()
         self.core.widen(self.sync.all_run_aisexec)
         if self.links is not None:
@@ -735,14 +543,6 @@ class Executive(NodeState):
         else:
             self.call_later(self._arrival.next_check(self.now), self._check_arrival)
 
-    def reached_limit(self, client_id: int) -> None:
-        """Log that a client got NO_RESOURCES. The client's error message refers to this log."""
-        client, engine = self.clients[client_id]
-        if self._log_limit.allow(f"limit {engine.id} {client.pid}", self.now) is not None:
-            what = f"Process {client.pid} reached a limit of {engine.subsystem} and got NO_RESOURCES"
-            too_many = "it has, or all clients together have, too many open objects or pending requests"
-            self.emit(Log("MAIN", LOG_WARNING, f"{what}: {engine.reached_limits() or too_many}"))
-
     def refuse_outdated(self, nodeid: int) -> None:
         """Implements `SyncHost.refuse_outdated`."""
         sync = self.sync
@@ -767,9 +567,6 @@ class Executive(NodeState):
 
 
 QUORUM_SOCKETS = frozenset({quorum.SERVICE_NAME, votequorum.SERVICE_NAME})
-
-_ident = struct.Struct("<i").unpack_from
-"""Reads the id with which an executive message or a request begins."""
 
 READY = Log("MAIN", LOG_NOTICE, "Completed service synchronization, ready to provide service.")
 

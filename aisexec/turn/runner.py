@@ -271,16 +271,18 @@ class Runner:
 
     def opened(self, conn: Connection) -> None:
         creds, size = conn.creds, conn.rings.event_size
-        self.executive.client_opened(conn.id, conn.service, creds.pid, creds.uid, creds.gid, size)
+        self.executive.connections.open(conn.id, conn.service, creds.pid, creds.uid, creds.gid, size)
         self.carry_out()
 
     def requests(self, conn: Connection, messages: list[bytes], deadline: float) -> int:
         """Return how many of the requests were taken. The rest wait for space in the send queue."""
-        client, last = conn.id, len(messages)
+        executive, client, last = self.executive, conn.id, len(messages)
         taken, now = 0, self._now()
-        while some := self.executive.client_requests(client, messages, taken, now):
+        while True:
+            executive.now = executive.core.now = now
+            some = executive.intake.take(client, messages, taken)
             taken += some
-            if taken >= last:
+            if not some or taken >= last:
                 break
             now = self._now()
             if now >= deadline:
@@ -295,7 +297,7 @@ class Runner:
             self._watch_clients()
 
     def hung_up(self, conn: Connection) -> None:
-        self.executive.client_hung_up(conn.id, conn.service)
+        self.executive.connections.on_hung_up(conn.id, conn.service)
 
     def closed(self, conn: Connection) -> None:
         self.closing = conn
@@ -337,7 +339,7 @@ class Runner:
 
     def _set_flow_level(self) -> None:
         self.turn.flow_level = level = self.executive.flow_level()
-        for service in self.executive.served:
+        for service in self.executive.connections.by_socket:
             self.server.set_flow_level(service, level)
 
     def _handle_own_token(self, until: float) -> bool:

@@ -274,7 +274,7 @@ class Stage:
 
     def connect(self, service: str = "cpg") -> int:
         number, self._next_client = self._next_client, self._next_client + 1
-        self.executive.client_opened(number, service, 1000 + number, 0, 0)
+        self.executive.connections.open(number, service, 1000 + number, 0, 0)
         self.libraries[number] = LibraryModel()
         self.answers[number] = 0
         self.apply_effects()
@@ -293,8 +293,9 @@ class Stage:
         """Submit requests as the driver does, until the queue is full. Return how many were accepted."""
         taken = 0
         self.now += 0.001
+        self.executive.now = self.executive.core.now = self.now
         while taken < len(messages):
-            some = self.executive.client_requests(number, messages, taken, self.now)
+            some = self.executive.intake.take(number, messages, taken)
             if not some:
                 break
             taken += some

@@ -215,7 +215,7 @@ def test_joiner_that_had_shut_down_is_not_fenced_if_it_exits_in_any_round(end, s
 def exit_in_new_ring(cluster, name, service):
     """Let a node that has announced its exit stay for a new ring, and exit during its synchronisation."""
     node = cluster.node(name)
-    assert cluster.wait(lambda: not node.executive.has_unsent, 1)
+    assert cluster.wait(lambda: not node.executive.outgoing.has_unsent, 1)
     cluster.pass_time(0.1)
     hold(cluster, "beta", service, 2.0)
     ring_id = cluster.totem(2).ring_id

@@ -3,7 +3,7 @@
 
 import pytest
 
-from aisexec.node.executive import Executive
+from aisexec.node.outgoing import Outgoing
 from aisexec.services.base.exit import Reason
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.data.ckpt.engine import Ckpt
@@ -31,7 +31,7 @@ def share_a_checkpoint(monkeypatch):
 
 def test_exit_waits_a_second_for_the_token(monkeypatch):
     cluster = started(WEB)
-    monkeypatch.setattr(Executive, "has_unsent", True)
+    monkeypatch.setattr(Outgoing, "has_unsent", True)
     cluster.node("gamma").leave()
     assert_exits_after(cluster, "gamma", 1.0)
 

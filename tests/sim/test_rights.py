@@ -75,9 +75,9 @@ def test_rights_determine_the_accessible_services(executive, uid, gid, services)
 def answer_to(executive, uid, gid, service, request):
     """Send a request as the given user and return the error code of the immediate response, if any."""
     client = 900 + uid
-    executive.client_opened(client, service, 1, uid, gid)
+    executive.connections.open(client, service, 1, uid, gid)
     executive.take_effects()
-    executive.client_requests(client, [request], 0, executive.now)
+    executive.intake.take(client, [request], 0)
     answers = [one for one in executive.take_effects() if isinstance(one, Respond)]
     executive.client_closed(client, executive.now)
     return CsError(RESPONSE_HEADER.unpack(answers[0].message).error) if answers else None
@@ -150,9 +150,9 @@ def test_right_data_gives_no_control_of_the_cluster(executive):
 def test_read_only_client_is_subject_to_the_iterator_limit(executive):
     size = KEY_REQUEST.size
     begin = KEY_REQUEST.pack(KeyRequest(CmapRequest.ITER_INIT, size, 0, b""))
-    executive.client_opened(1, "cmap", 1, ANNA, 1)
+    executive.connections.open(1, "cmap", 1, ANNA, 1)
     for _ in range(CMAP_ITERATIONS_PER_CLIENT_MAX + 1):
-        assert executive.client_requests(1, [begin], 0, executive.now) == 1
+        assert executive.intake.take(1, [begin], 0) == 1
     answers = [one for one in executive.take_effects() if isinstance(one, Respond)]
     assert RESPONSE_HEADER.unpack(answers[-1].message).error == CsError.NO_RESOURCES
 
@@ -165,7 +165,7 @@ def test_read_only_client_cannot_delete_a_key(executive):
 
 @pytest.mark.parametrize(("uid", "service", "is_held"), [(BEN, "lck", True), (EMIL, "kv", False)])
 def test_events_of_restricted_clients_are_held_as_their_service_asks(executive, uid, service, is_held):
-    executive.client_opened(1, service, 1, uid, 1)
+    executive.connections.open(1, service, 1, uid, 1)
     executive.take_effects()
     executive.held = []  # as during synchronisation
     event = Event(1, (b"event",))
@@ -175,8 +175,8 @@ def test_events_of_restricted_clients_are_held_as_their_service_asks(executive, 
 
 def test_only_applications_are_kept_from_the_reserves(executive):
     users = 0, ANNA, BEN, DORA, EMIL, FRED, GINA
-    assert [uid for uid in users if executive.is_application(uid, 1)] == [ANNA, BEN, FRED]
-    assert not executive.is_application(FRED, OPS)
+    assert [uid for uid in users if executive.connections.is_application(uid, 1)] == [ANNA, BEN, FRED]
+    assert not executive.connections.is_application(FRED, OPS)
 
 
 @pytest.mark.parametrize(
@@ -213,16 +213,17 @@ def grant(executive, uid, *rights):
 
 def served_requests(executive, client):
     """Return the requests of a client that reach a handler of its service, or a check of their content."""
-    table = executive._requests[executive.clients[client][1].id]
+    table = executive.connections.requests[executive.clients[client][1].id]
     refusing = ("refused", "silent", "_refuse")
     return {number for number, one in table.items() if getattr(one.handler, "__name__", "") not in refusing}
 
 
 @pytest.mark.parametrize("uid", [DORA, FRED])
 def test_reload_leaves_only_the_requests_that_give_something_up(executive, uid):
-    sockets = [name for name in executive.served if executive.client_admit(name, 1, uid, 1) == 0]
+    served = executive.connections.by_socket
+    sockets = [name for name in served if executive.client_admit(name, 1, uid, 1) == 0]
     for client, name in enumerate(sockets, 900):
-        executive.client_opened(client, name, 1, uid, 1)
+        executive.connections.open(client, name, 1, uid, 1)
     before = {client: served_requests(executive, client) for client in range(900, 900 + len(sockets))}
     closed = grant(executive, uid)
     for client, name in enumerate(sockets, 900):
@@ -233,25 +234,25 @@ def test_reload_leaves_only_the_requests_that_give_something_up(executive, uid):
 
 def test_unchanged_or_wider_rights_disturb_no_connection(executive):
     for client, name in enumerate(("kv", "evt", "lck", "cmap"), 900):
-        executive.client_opened(client, name, 1, FRED, 1)
+        executive.connections.open(client, name, 1, FRED, 1)
     assert grant(executive, FRED, Right.DATA) == grant(executive, FRED, Right.DATA, Right.LOOK) == []
     assert CmapRequest.ITER_INIT in served_requests(executive, 903)
 
 
 def test_right_lock_does_not_reach_checkpoints_that_were_opened_with_data(executive):
-    executive.client_opened(900, "ckpt", 1, FRED, 1)
+    executive.connections.open(900, "ckpt", 1, FRED, 1)
     for _ in range(2):
         grant(executive, FRED, Right.LOCK)
         assert served_requests(executive, 900) == KEPT["ckpt"]
 
 
 def test_connection_to_the_store_does_not_keep_the_reserve(executive):
-    executive.client_opened(900, "kv", 1, GINA, 1)
+    executive.connections.open(900, "kv", 1, GINA, 1)
     assert grant(executive, GINA, Right.DATA) == [900]
 
 
 def test_connection_that_is_accepted_during_a_reload_has_no_access(executive):
     assert executive.client_admit("lck", 1, BEN, 1) == 0
     grant(executive, BEN)
-    executive.client_opened(900, "lck", 1, BEN, 1)
+    executive.connections.open(900, "lck", 1, BEN, 1)
     assert served_requests(executive, 900) == set()

@@ -130,7 +130,7 @@ class Exit:
             case Stage.TRANSFERRING:
                 return [self._transfers.wait] if self._transfers.must_wait(now) else []
             case Stage.SENDING:
-                return [ExitWait(Reason.TOKEN)] if executive.has_unsent else []
+                return [ExitWait(Reason.TOKEN)] if executive.outgoing.has_unsent else []
             case Stage.CATCHING_UP:
                 is_behind = executive.machine.is_restarting and not executive.totem.is_up_to_date
                 return [ExitWait(Reason.MESSAGES)] if is_behind else []

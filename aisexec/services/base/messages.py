@@ -5,6 +5,7 @@ They follow the alignment of corosync's C structures, so most fields start at mu
 
 from __future__ import annotations
 
+import struct
 from typing import Annotated, Final
 
 from aisexec.limits import SYNC_SERVICES_MAX
@@ -26,6 +27,9 @@ class ExecHeader(NamedTuple):
 
 
 EXEC_HEADER = Layout(ExecHeader, align=8)
+
+unpack_id = struct.Struct("<i").unpack_from
+"""Reads the id with which an executive message or a request begins."""
 
 
 def exec_id(service: int, function: int) -> int:

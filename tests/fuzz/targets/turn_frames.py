@@ -289,7 +289,8 @@ class Side:
         self.transport.feed(frame)
 
     def say(self, size: int) -> None:
-        self.executive.client_requests(CLIENT, [mcast_request(bytes(size))] * 3, 0, self.now)
+        self.executive.now = self.executive.core.now = self.now
+        self.executive.intake.take(CLIENT, [mcast_request(bytes(size))] * 3, 0)
         self.driver.runner.carry_out()
         self.driver.runner.run_timers()
 

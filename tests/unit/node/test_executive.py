@@ -129,10 +129,10 @@ def test_membership_report_is_truncated_to_fit_cmap(monkeypatch: pytest.MonkeyPa
 
 def test_reached_limit_is_logged_once() -> None:
     node = SingleNode().start()
-    node.executive.client_opened(1, "cmap", 4711, 0, 0)
+    node.executive.connections.open(1, "cmap", 4711, 0, 0)
     begin = KEY_REQUEST.pack(KeyRequest(CmapRequest.ITER_INIT, KEY_REQUEST.size, 0, b""))
     for _ in range(CMAP_ITERATIONS_PER_CLIENT_MAX + 2):
-        node.executive.client_requests(1, [begin], 0, node.now)
+        node.executive.intake.take(1, [begin], 0)
     sent_messages = [effect.text for effect in node.executive.take_effects() if isinstance(effect, Log)]
     assert sum("Process 4711 reached a limit of CMAP" in text for text in sent_messages) == 1
 
@@ -176,7 +176,7 @@ def test_oversized_request_is_refused_at_once() -> None:
     client = node.client()
     huge = fragment_request(1, bytes(EXECUTIVE_MESSAGE_MAX), EXECUTIVE_MESSAGE_MAX)
     node.executive.sync.running = True
-    assert node.executive.has_room_for("cpg", huge)
+    assert node.executive.intake.has_room_for("cpg", huge)
     node.request(client, huge)
     assert node.errors(client) == [CsError.INVALID_PARAM]
     node.request(client, mcast_request(bytes(EXECUTIVE_MESSAGE_MAX)))
@@ -198,15 +198,15 @@ def test_requests_that_send_wait_for_synchronisation_and_room() -> None:
     node = SingleNode().start()
     client = node.client()
     join = join_request(b"g", 101)
-    assert node.executive.has_room_for("cpg", join)
+    assert node.executive.intake.has_room_for("cpg", join)
     ring = RingId(1, 1 << 20)
     node.executive.configuration(Configuration(True, (1,), (), (), ring))
     for number, call in cpg.CALLS.items():
         request = struct.pack("<i4xi4x", number, call.request.size).ljust(call.request.size, b"\0")
-        assert node.executive.has_room_for("cpg", request) is not (call.flow_control or call.needs_sync)
-    node.request(client, join)
-    node.request(client, mcast_request(b"dropped"))
-    assert node.errors(client) == [CsError.TRY_AGAIN]
+        waits = call.flow_control or call.needs_sync
+        assert node.executive.intake.has_room_for("cpg", request) is not waits
+    for request in (join, mcast_request(b"waits")):
+        assert node.executive.intake.take(client, [request], 0) == 0
 
 
 def test_clients_are_stopped_while_synchronising_and_when_the_queue_is_full() -> None:

@@ -39,8 +39,8 @@ class SingleNode:
             self.now = max(self.now, self.executive.next_timer() or 0.0)
             self.executive.handle_timer(self.now)
         for client in PROGRAMS:
-            self.executive.client_opened(client, "cpg", 100 + client, 0, 0)
-            self.executive.client_requests(client, [join_request(GROUP, 100 + client)], 0, self.now)
+            self.executive.connections.open(client, "cpg", 100 + client, 0, 0)
+            self.executive.intake.take(client, [join_request(GROUP, 100 + client)], 0)
         self.settle()
 
     def carry_out(self) -> bool:
@@ -80,7 +80,7 @@ def test_service_that_answers_itself_for_ever_does_not_hang_the_node(monkeypatch
     delivered = []
 
     def send(number: int) -> None:
-        assert side.executive.multicast([question, b"%d" % number], safe=False)
+        assert side.executive.outgoing.multicast([question, b"%d" % number], safe=False)
 
     def on_message(nodeid: int, message: bytes) -> None:
         delivered.append(int(message[len(question) :]))
@@ -93,7 +93,7 @@ def test_service_that_answers_itself_for_ever_does_not_hang_the_node(monkeypatch
     send(1)
     side.carry_out()
     in_a_turn = len(delivered)
-    side.executive.client_requests(1, [mcast_request(b"1 0 ")], 0, side.now)
+    side.executive.intake.take(1, [mcast_request(b"1 0 ")], 0)
     for _ in range(5):
         side.token()
         side.carry_out()
@@ -114,7 +114,7 @@ def test_messages_of_each_sender_arrive_in_order(seed: int) -> None:
             text = b"%d %d " % (client, sent[client])
             sent[client] += 1
             request = side.zero_copy_request(client, text.ljust(rng.choice(SIZES), b"."))
-            assert side.executive.client_requests(client, [request], 0, side.now) == 1
+            assert side.executive.intake.take(client, [request], 0) == 1
         requests = []
         for _ in range(rng.randint(1, 4)):
             text = b"%d %d " % (client, sent[client])
@@ -127,7 +127,7 @@ def test_messages_of_each_sender_arrive_in_order(seed: int) -> None:
                 requests.append(mcast_request(text.ljust(size, b"."), guarantee))
         taken = 0
         while taken < len(requests):
-            taken += side.executive.client_requests(client, requests, taken, side.now)
+            taken += side.executive.intake.take(client, requests, taken)
             if taken < len(requests):  # The send queue is full.
                 rng.choice((side.token, side.carry_out))()
         for _ in range(rng.randint(0, 2)):
@@ -156,7 +156,7 @@ def test_long_message_that_bypasses_packing_keeps_its_place() -> None:
     side = SingleNode()
     side.executive.admission.begin(True)
     requests = [mcast_request(b"1 0 ".ljust(20_000)), mcast_request(b"1 1 ")]
-    assert side.executive.client_requests(1, requests, 0, side.now) == 2
+    assert side.executive.intake.take(1, requests, 0) == 2
     assert side.executive.core.loopback_queue[0][0] == GROUP_SERVICES
     while side.executive.core.my_high_delivered != side.executive.core.my_high_seq or (
         side.executive.totem.packer.staged

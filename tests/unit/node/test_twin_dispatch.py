@@ -42,7 +42,7 @@ class SingleNode:
         self.received: list[object] = []
         self.complaints: list[str] = []
         if not short:
-            executive.dispatch = Dispatch(executive)  # type: ignore[assignment]
+            executive.dispatch = executive.intake._dispatch = Dispatch(executive)  # type: ignore[assignment]
             executive.totem.set_sink(executive.multicasts)
             executive.core.take_loopback = None
         executive.start(self.now)
@@ -52,7 +52,7 @@ class SingleNode:
             executive.handle_timer(self.now)
         self.settle()
         for client, service in CLIENTS.items():
-            executive.client_opened(client, service, 100 + client, 0, 0)
+            executive.connections.open(client, service, 100 + client, 0, 0)
 
     def settle(self) -> None:
         """Run until the ring is idle."""
@@ -80,14 +80,14 @@ class SingleNode:
     def ask(self, client: int, message: bytes) -> list[object]:
         """Return how many requests were taken, followed by what the clients received."""
         self.received = []
-        taken = self.executive.client_requests(client, [message], 0, self.now)
+        taken = self.executive.intake.take(client, [message], 0)
         self.settle()
         return [taken, *self.received]
 
 
 def anything(draw: random.Random, side: SingleNode, client: int) -> bytes:
     """Return a request with a random body, usually of a type that the service knows."""
-    known = side.executive._requests[side.executive.clients[client][1].id]
+    known = side.executive.connections.requests[side.executive.clients[client][1].id]
     ident = draw.choice([*known, 99])
     size = known[ident].size if ident in known else 16
     size += draw.choice((0, 0, 0, 40, -8))
@@ -175,7 +175,7 @@ def test_write_does_not_change_a_long_response_that_is_not_in_the_ring_yet(is_wr
         side.ask(CKPT, vectors(CkptRequest.WRITE, 1, b"o"))
     requests = [vectors(CkptRequest.READ, len(content)), vectors(CkptRequest.WRITE, 3, b"new")]
     for request in requests:
-        assert side.executive.client_requests(CKPT, [request], 0, side.now) == 1
+        assert side.executive.intake.take(CKPT, [request], 0) == 1
     read, written = (effect.message for effect in side.executive.take_effects())
     assert RESPONSE_HEADER.unpack(written).error == CsError.OK
     assert (read if is_written_in_place else b"".join(read)).endswith(content)
@@ -185,7 +185,7 @@ def test_single_node_ring_answers_without_the_token() -> None:
     side = SingleNode(short=True)
     side.ask(CKPT, open_checkpoint())
     tokens = side.executive.totem.stats.orf_token_rx
-    assert side.executive.client_requests(CKPT, [overwrite(b"quick")], 0, side.now) == 1
+    assert side.executive.intake.take(CKPT, [overwrite(b"quick")], 0) == 1
     (answer,) = side.executive.take_effects()
     assert isinstance(answer, Respond)
     assert RESPONSE_HEADER.unpack(answer.message).error == CsError.OK

@@ -37,25 +37,18 @@ CLIENT = 7
 OTHER = 8
 
 
-class OneByOne(Executive):
-    """An admission that never takes a batch."""
-
-    def take_multicasts(self, head: bytes, messages: list[bytes], first: int) -> int:
-        return 0
-
-
 class Alone:
     """A daemon in a ring of one, whose token arrives on demand."""
 
-    def __init__(self, make: type[Executive], settings: Settings) -> None:
-        self.executive = make(settings, 1, 0, ExecutiveOptions(), Memory())
+    def __init__(self, settings: Settings) -> None:
+        self.executive = Executive(settings, 1, 0, ExecutiveOptions(), Memory())
         self.executive.core.take_loopback = None
         self.effects: list[ExecutiveEffect] = []
         self.now = 0.0
         self.executive.start(self.now)
         self.turns(until=lambda: self.executive.ready)
         for client in (CLIENT, OTHER):
-            self.executive.client_opened(client, "cpg", 100 + client, 0, 0)
+            self.executive.connections.open(client, "cpg", 100 + client, 0, 0)
             self.requests(client, [join_request(b"a group", 100 + client)])
         self.turns(until=lambda: len(self.cpg.processes) == 2)
         self.effects.clear()
@@ -89,7 +82,7 @@ class Alone:
     def requests(self, client: int, messages: list[bytes]) -> int:
         taken = 0
         while taken < len(messages):
-            some = self.executive.client_requests(client, messages, taken, self.now)
+            some = self.executive.intake.take(client, messages, taken)
             if not some:
                 break
             taken += some
@@ -106,8 +99,9 @@ class Pair:
     """Feeds the same requests to a batching and a non-batching daemon."""
 
     def __init__(self, settings: Settings = FAST) -> None:
-        self.together = Alone(Executive, settings)
-        self.apart = Alone(OneByOne, settings)
+        self.together = Alone(settings)
+        self.apart = Alone(settings)
+        self.apart.executive.intake.take_multicasts = lambda *_: 0  # type: ignore[method-assign, assignment]
 
     def both(self, act: Callable[[Alone], object]) -> Any:
         """Return the result, which must be the same for both daemons."""
@@ -228,7 +222,7 @@ def test_long_request_with_a_short_payload() -> None:
 
 def test_client_without_a_group_sends_nothing() -> None:
     pair = Pair()
-    pair.both(lambda side: side.executive.client_opened(9, "cpg", 109, 0, 0))
+    pair.both(lambda side: side.executive.connections.open(9, "cpg", 109, 0, 0))
     assert pair.requests([mcast_request(b"x")] * 10, 9) == 10
     assert pair.compare() == []
 
@@ -281,7 +275,7 @@ def test_requested_guarantee_is_kept() -> None:
 def test_evs_clients(count: int) -> None:
     """With five groups, the EVS header has the same size as that of CPG."""
     draw, pair = random.Random(count), Pair()
-    pair.both(lambda side: side.executive.client_opened(9, "evs", 109, 0, 0))
+    pair.both(lambda side: side.executive.connections.open(9, "evs", 109, 0, 0))
     join = groups_request(EvsRequest.JOIN, [str(number) for number in range(count)])
     assert pair.requests([join], 9) == 1
     for size in (0, 100, 5000, MESSAGE_MAX, MESSAGE_MAX + 1):
@@ -291,14 +285,14 @@ def test_evs_clients(count: int) -> None:
 
 
 def test_header_of_the_wrong_size_is_rejected() -> None:
-    executive = Alone(Executive, FAST).executive
+    executive = Alone(FAST).executive
     with pytest.raises(ValueError, match="head of 3 bytes"):
-        executive.take_multicasts(b"abc", [mcast_request(b"x")], 0)
+        executive.intake.take_multicasts(b"abc", [mcast_request(b"x")], 0)
 
 
 @pytest.mark.parametrize(("padding", "is_kept"), [(0, True), (500_000, False)])
 def test_send_queue_keeps_no_padding_that_it_does_not_count(padding, is_kept):
-    daemon = Alone(Executive, replace(FAST, net_mtu=65_000))
+    daemon = Alone(replace(FAST, net_mtu=65_000))
     body = bytes(300_000 + padding)
     request = raw(CpgRequest.MCAST, MCAST_REQUEST.size + len(body), 2, 300_000, body)
     references = sys.getrefcount(request)

@@ -149,14 +149,14 @@ class Side:
         return 0
 
     def opened(self, conn: Connection) -> None:
-        self.executive.client_opened(conn.id, "cpg", conn.creds.pid, 0, 0)
+        self.executive.connections.open(conn.id, "cpg", conn.creds.pid, 0, 0)
         self.opened_last = conn.id
         # A tiny buffer soon fills with notifications that the client does not read.
         conn.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1)
 
     def requests(self, conn: Connection, messages: list[bytes], deadline: float) -> int:
         taken = 0
-        while some := self.executive.client_requests(conn.id, messages, taken, self.now):
+        while some := self.executive.intake.take(conn.id, messages, taken):
             taken += some
             if taken >= len(messages):
                 break
@@ -166,7 +166,7 @@ class Side:
         pass
 
     def hung_up(self, conn: Connection) -> None:
-        self.executive.client_hung_up(conn.id, conn.service)
+        self.executive.connections.on_hung_up(conn.id, conn.service)
 
     def closed(self, conn: Connection) -> None:
         self.past[conn.id] = conn.stats

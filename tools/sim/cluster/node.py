@@ -268,7 +268,7 @@ class Node:
         def make_server(handler: Handler) -> Server:
             return Server(
                 process,
-                self.executive.served,
+                list(self.executive.connections.by_socket),
                 handler,
                 log=lambda priority, text: self._log("MAIN", priority, text),
                 clock=process.now,

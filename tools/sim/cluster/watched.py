@@ -9,6 +9,7 @@ from typing import Protocol
 from aisexec.config.types.options import Reconfiguration
 from aisexec.node.effects import Event
 from aisexec.node.executive import Executive, ExecutiveOptions
+from aisexec.node.intake import Intake
 from aisexec.services.base.exit import ExitWait, Reason, Stage
 from aisexec.services.base.links import Links
 from aisexec.services.base.service import Client, Service
@@ -145,6 +146,8 @@ class WatchedExecutive(Executive):
         """The last quorum state that was recorded in that ring."""
         self.multicasts.watch = self.dispatch.watch = self._delivered
         self.dispatch.asked = node.clients.taken
+        self.intake.take_joined = self._take_joined  # type: ignore[method-assign]
+        self.intake.take_checked = self._take_checked  # type: ignore[method-assign]
         self.admission.watch = self._admitted
         self._submit, self._take_back = self.totem.submit, self.totem.cancel
         self.totem.submit = self._watched_submit  # type: ignore[method-assign]
@@ -197,8 +200,8 @@ class WatchedExecutive(Executive):
                     self.check_invariants()
         world.later(SAMPLE_INTERVAL, partial(self._sample, service, incarnation))
 
-    def take_joined(self, client: Client, engine: Service, messages: list[bytes], first: int) -> int:
-        taken = super().take_joined(client, engine, messages, first)
+    def _take_joined(self, client: Client, engine: Service, messages: list[bytes], first: int) -> int:
+        taken = Intake.take_joined(self.intake, client, engine, messages, first)
         for message in messages[first : first + taken]:
             self.node.clients.taken(message)
         return taken
@@ -228,9 +231,9 @@ class WatchedExecutive(Executive):
             world.record(Submitted(world.now, node.incarnation, number, safe, self.sync.running))
             node.clients.taken(request)
 
-    def client_request(self, client_id: int, message: bytes, now: float) -> None:
+    def _take_checked(self, client: Client, engine: Service, message: bytes) -> None:
         self.node.clients.taken(message)
-        super().client_request(client_id, message, now)
+        Intake.take_checked(self.intake, client, engine, message)
 
     def _delivered(self, nodeid: int, message: bytes) -> None:
         node, world = self.node, self.node.world
@@ -281,7 +284,7 @@ class WatchedExecutive(Executive):
     def configuration(self, change: Configuration) -> None:
         world, incarnation = self.node.world, self.node.incarnation
         # record these as sent in the old ring, as the base class is about to send them
-        self._behind_barrier.submit()
+        self.outgoing.submit_held()
         if change.transitional:
             world.record(Transitional(world.now, incarnation, change.ring_id, change.members))
         else:

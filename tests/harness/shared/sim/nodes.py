@@ -29,7 +29,7 @@ def members(cluster, name="beta"):
 
 
 def store_of(cluster, nodeid):
-    return cluster.nodes[nodeid].executive._by_socket[kv.SERVICE_NAME]
+    return cluster.nodes[nodeid].executive.connections.by_socket[kv.SERVICE_NAME]
 
 
 def ledger(cluster, name):

@@ -41,11 +41,11 @@ class SingleNode:
         assert self.executive.ready
 
     def client(self, number: int = 1) -> int:
-        self.executive.client_opened(number, "cpg", 100 + number, 0, 0)
+        self.executive.connections.open(number, "cpg", 100 + number, 0, 0)
         return number
 
     def request(self, client: int, message: bytes) -> None:
-        self.executive.client_request(client, message, self.now)
+        assert self.executive.intake.take(client, [message], 0) == 1
         self.effects += self.executive.take_effects()
 
     def errors(self, client: int) -> list[int]:

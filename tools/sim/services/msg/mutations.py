@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from aisexec.node.executive import Executive
+from aisexec.node.outgoing import Outgoing
 from aisexec.services.data.msg import delay_transfer, merge_delays
 from aisexec.services.data.msg.engine import Msg
 from aisexec.services.data.msg.merge import Merger
@@ -107,13 +107,13 @@ def _msg_never_safe() -> Patches:
     "synchronisation",
 )
 def _msg_overtakes_itself() -> Patches:
-    multicast = Executive.multicast
+    multicast = Outgoing.multicast
 
-    def at_once(self: Executive, parts: Any, **how: Any) -> bool:
-        self._between_rings = False
+    def at_once(self: Outgoing, parts: Any, **how: Any) -> bool:
+        self.is_between_rings = False
         return multicast(self, parts, **how)
 
-    return [(Executive, "multicast", at_once)]
+    return [(Outgoing, "multicast", at_once)]
 
 
 @mutation("msg-removed-later", "the setting `removal: first` is ignored", "messages once")
