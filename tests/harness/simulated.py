@@ -10,6 +10,7 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_tools.sim.cluster.history import Delivered
 from aisexec_tools.sim.cluster.network import Fault, Network
 from aisexec_tools.sim.cluster.run import DEFAULTS
+from aisexec_tools.sim.cluster.settling import have_same_position, is_synchronised
 from aisexec_tools.sim.cluster.watched import GROUP_SIMULATION
 from aisexec_tools.sim.plans.plan import NetworkProfile
 from aisexec_tools.sim.programs.program import Pending, Program
@@ -105,9 +106,7 @@ class Cluster(Network):
         """Return True if these nodes form one synchronised ring and have delivered the same messages."""
         members = tuple(sorted(members))
         nodes = [self.nodes[n] for n in members]
-        return (
-            all(node.is_synchronised(members) for node in nodes) and len({n.position() for n in nodes}) == 1
-        )
+        return all(is_synchronised(node, members) for node in nodes) and have_same_position(nodes)
 
     def settle(self, members, within=30.0):
         if not self.wait(lambda: self.is_synchronised(members), within):

@@ -161,8 +161,8 @@ def test_reload_withdraws_or_makes_the_offer_of_one_node(is_offered, within):
     simulation = Simulation(replace(plan, steps=(*plan.steps, Step(10.0, "reload", ("2",)))), trace=False)
     node = simulation.network.nodes[3]
     reloaded = replace(node.settings, early_consensus=is_offered)
-    node.file = replace(node.settings, early_consensus=not is_offered)
-    simulation.network.at(5.0, setattr, node, "file", reloaded)
+    node.config_files.settings = replace(node.settings, early_consensus=not is_offered)
+    simulation.network.at(5.0, setattr, node.config_files, "settings", reloaded)
     result = simulation.run()
     assert not result.failed, f"{result.what}\n{result.crash}"
     assert_ring(rings(result.history), (2, 3), within)

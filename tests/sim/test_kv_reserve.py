@@ -12,6 +12,7 @@ from aisexec.services.data.kv.messages import Function
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import pack_call
 from aisexec_tools.sim.cluster.clients import PROGRAMS
+from aisexec_tools.sim.cluster.settling import is_synchronised
 from tests.harness.shared.sim.kv_servers import Servers, StoreClient
 from tests.harness.shared.sim.nodes import store_of
 
@@ -52,7 +53,7 @@ def succeeds(client, request):
 
 def common_contents(cluster):
     def serves(nodeid):
-        return cluster.nodes[nodeid].is_synchronised((1, 2, 3)) and store_of(cluster, nodeid).is_complete
+        return is_synchronised(cluster.nodes[nodeid], (1, 2, 3)) and store_of(cluster, nodeid).is_complete
 
     assert cluster.wait(lambda: all(map(serves, cluster.nodes)), 30)
     stores = [store_of(cluster, nodeid).replica.store for nodeid in cluster.nodes]

@@ -13,6 +13,7 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import MsgOpenFlag, MsgRequest
 from aisexec_ipc.layouts.sa import pack_name
 from aisexec_tools.sim.cluster.clients import PROGRAMS
+from aisexec_tools.sim.cluster.settling import have_same_position
 from aisexec_tools.sim.programs.program import Pending
 from aisexec_tools.sim.rehearsal import fixture
 from tests.harness.shared.sim.kv_servers import Servers, StoreClient
@@ -56,7 +57,7 @@ class Script(Client):
         how = (1, attributes((1_000_000,) * 4), MsgOpenFlag.CREATE, pack_name(name))
         assert self.error(pack(msg.MSG_OPEN_REQUEST, MsgRequest.QUEUE_OPEN, *how)) is CsError.OK
         nodes = self.cluster.nodes.values()
-        assert self.cluster.wait(lambda: len({node.position() for node in nodes}) == 1, 1.0)
+        assert self.cluster.wait(lambda: have_same_position(nodes), 1.0)
         return self
 
 

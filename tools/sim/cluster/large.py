@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from aisexec_tools.sim.cluster.run import Simulation
+from aisexec_tools.sim.cluster.settling import is_synchronised
 from aisexec_tools.sim.plans.plan import NetworkProfile, Plan, Step
 
 EVENTS_MAX = 50_000_000
@@ -104,7 +105,7 @@ def measure(nodes: int) -> Measured:
     simulation.conductor.do(partition)
 
     def apart() -> bool:
-        return all(network.nodes[n].is_synchronised(side) for side in half for n in side)
+        return all(is_synchronised(network.nodes[n], side) for side in half for n in side)
 
     until(apart, "splitting")
     simulation.conductor.heal()

@@ -24,6 +24,7 @@ from aisexec_tools.sim.cluster.fence_devices import FenceDevices
 from aisexec_tools.sim.cluster.history import History, Incarnation, Mark, Sizes
 from aisexec_tools.sim.cluster.node import Node
 from aisexec_tools.sim.cluster.programs import SimulatedPrograms
+from aisexec_tools.sim.cluster.sizes import sizes
 from aisexec_tools.sim.durable.sampler import Sampler
 from aisexec_tools.sim.plans.plan import NetworkProfile
 from aisexec_tools.sim.programs.program import Program
@@ -335,5 +336,4 @@ class Network(Agenda):
         self.sample_disks()
         for node in self.nodes.values():
             if node.up:
-                sizes: Sizes = node.sizes()
-                self.record(sizes)
+                self.record(Sizes(self.now, node.incarnation, sizes(node.executive)))

@@ -12,8 +12,6 @@ from typing import cast
 from aisexec import icmap
 from aisexec.config.types.options import ConfigResult, FileTask, Reconfiguration
 from aisexec.diagnostics._timing import Timing
-from aisexec.exit_limits import PROGRAMS_END_TIMEOUT
-from aisexec.icmap import u32
 from aisexec.node.effects import NodesLearned, ReadConfiguration, Shutdown, WriteJournal
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.base.links import Links
@@ -21,22 +19,13 @@ from aisexec.services.base.machine import DiskAge, Pace
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.configuration.reload import Reload
 from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY
-from aisexec.services.data.ckpt.engine import Ckpt
-from aisexec.services.data.msg.engine import Msg
-from aisexec.services.durable.engine import Durable
-from aisexec.services.failover.amf.cluster.status import Lifecycle
-from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.storage import LEDGER_FILE
-from aisexec.totem.core import State
-from aisexec.totem.limits import RING_SEQ_SKIP
 from aisexec.totem.settings import Settings
 from aisexec.totem.types import Log, StoreRingId
 from aisexec.turn.runner import Runner
 from aisexec_ipc.server.connection import Connection
 from aisexec_ipc.server.server import Handler, Server
 from aisexec_ipc.state_keys import AWAITED_KEY, CATCHING_UP_KEY, COPYING, FORCE_RESUME_KEY
-from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster._process import Process
 from aisexec_tools.sim.cluster._virtual import Virtual, VirtualTransport
 from aisexec_tools.sim.cluster.clients import Clients
@@ -48,9 +37,7 @@ from aisexec_tools.sim.cluster.history import (
     Ended,
     Incarnation,
     Notified,
-    Sizes,
     Started,
-    Stored,
 )
 from aisexec_tools.sim.cluster.machine import SimulatedMachine
 from aisexec_tools.sim.cluster.position_queries import PositionQueries
@@ -63,24 +50,23 @@ from aisexec_tools.sim.cluster.releases import (
     own_files,
 )
 from aisexec_tools.sim.cluster.shutdowns import (
-    Exited,
     MayLeaveServices,
+    Member,
     TookQuorum,
-    only_copies,
+    may_leave_services,
+    observe_exit,
+    stoppable_components,
     takes_quorum,
 )
-from aisexec_tools.sim.cluster.sizes import sizes
 from aisexec_tools.sim.cluster.slow_sync import SlowSync
 from aisexec_tools.sim.cluster.sockets import JOURNAL
+from aisexec_tools.sim.cluster.state_files import RingIdFile, mark_new_disk
 from aisexec_tools.sim.cluster.token_watch import TokenWatch
 from aisexec_tools.sim.cluster.watchdog import BOOT_TIME, SimulatedWatchdog
 from aisexec_tools.sim.cluster.watched import GROUP_SIMULATION, Notebook, WatchedExecutive
 from aisexec_tools.sim.cluster.world import World
 from aisexec_tools.sim.edits.observations import Restart
-from aisexec_tools.sim.guard.machine import service_of
 from aisexec_tools.sim.programs.device import QuorumDevice
-from aisexec_tools.sim.programs.program import Program
-from aisexec_tools.sim.services.ckpt.snapshot import is_awaiting
 
 SOCKET_FRAMES_MAX = 2000
 """The capacity of a node's sockets, in frames. Further frames are dropped."""
@@ -90,9 +76,6 @@ NOTICED_AFTER = 0.001
 
 READING_TIME = 0.02
 """Seconds needed to read and validate a configuration file."""
-
-SCALED = ("token", "token_retransmit", "hold", "join", "consensus", "merge", "downcheck", "max_network_delay")
-"""The timeouts that the `configure` step scales."""
 
 DEVICE_PID = 1
 """The pid of the quorum device."""
@@ -122,22 +105,17 @@ class Node:
         self.world = world
         self.nodeid = nodeid
         self.settings = settings
-        self.file: Settings | None = settings
-        """The settings in the node's configuration file, or None if the file is invalid."""
-        self._planned = self._usual = settings
         self.options = replace(options, learned={nodeid: f"node{nodeid}"}) if options.unlisted else options
         self._learned: Mapping[int, str] = {}
         self.peers: Mapping[int, Node] = {}
         """All nodes of the simulated network."""
-        self.config_files = ConfigFiles()
+        self.config_files = ConfigFiles(settings)
         self.is_corosync = False
         self.is_previous_release = False
         """True if the node announces the previous release from its next start."""
         self.uses_own_file = False
         """True if the node takes no part in agreeing on amf.conf. It must be the same on all nodes."""
-        self._ring_seqs: list[int] = []
-        """The numbers that were written to the ring id file, oldest first."""
-        self._is_rewound = False
+        self._ring_id_file = RingIdFile(world)
         self.links: Links | None = None
         """The link status, if the transport provides one."""
         self.incarnation: Incarnation = (nodeid, -1)
@@ -218,11 +196,13 @@ class Node:
         self.leaving = self._starts_again = False
         self._learned = {}
         self.clients.on_node_start()
-        self.settings = self.file or self.settings  # an operator would fix an invalid file first
+        self.settings = self.config_files.settings or self.settings  # an operator would fix an invalid file
         self.world.record(Started(self.world.now, self.incarnation, self.disk.ring_seq, self.settings.token))
-        self.machine.has_new_disk, self.machine.is_first_start = self._mark_new_disk()
+        has_ledger = self.options.votequorum and not self.is_corosync
+        age = mark_new_disk(self.disk) if has_ledger else DiskAge()
+        self.machine.has_new_disk, self.machine.is_first_start = age
         self.disk.sync_files()
-        self._load_ring_seq()
+        self._ring_id_file.load(self.disk, self.incarnation, may_skip=self.options.quorum.device is None)
         self_fences = self.options.keys.get(SELF_FENCE_KEY) == icmap.text("yes") and not self.is_corosync
         self.machine.watchdog = self._watchdog if self_fences and self.has_watchdog else None
         aisexec = PreviousExecutive if self.is_previous_release else WatchedExecutive
@@ -240,25 +220,6 @@ class Node:
         self._make_process()
         self.process.do(self.runner.start)
         self._start_device()
-
-    def _mark_new_disk(self) -> DiskAge:
-        """Create an empty ledger file on a disk without a ring id, like aisexec.host.state."""
-        if self.is_corosync or not self.options.votequorum:
-            return DiskAge()
-        age = DiskAge.of(has_ring_id=bool(self.disk.ring_seq), has_ledger_file=self.disk.has(LEDGER_FILE))
-        if not self.disk.ring_seq:
-            self.disk.create(LEDGER_FILE)
-        return age
-
-    def _load_ring_seq(self) -> None:
-        """Create the ring id file, or skip the numbers that a power cut took back, like aisexec.host.state.
-        """
-        if not self.disk.ring_seq:
-            self._ring_seqs = []
-            self._store_ring_seq(self.world.begin_ring_seq())
-        elif self._is_rewound and self.options.quorum.device is None and self.disk.read().segments:
-            self._store_ring_seq(self.disk.ring_seq + RING_SEQ_SKIP)
-        self._is_rewound = False
 
     def _make_process(self) -> None:
         process = Process(self.world, self._clock, self._receive)
@@ -319,35 +280,15 @@ class Node:
         self.process.do(leave)
 
     def _on_left(self, asked_at: float) -> None:
-        """Record what the remaining members lack, if all of them still work in this node's ring."""
         own = self.executive
-        peers = [self.peers[nodeid] for nodeid in own.totem.members if nodeid in self.peers]
-        staying = [peer for peer in peers if not peer.leaving]
-        ring = own.totem.ring_id
-        is_intact = all(peer.serving and peer.executive.totem.ring_id == ring for peer in peers)
+        peers = (self.peers[nodeid] for nodeid in own.totem.members if nodeid in self.peers)
+        members = [Member(one.executive, one.guard, one._device, one.serving, one.leaving) for one in peers]
         waited = self.process.now() - asked_at
-        if staying and is_intact:
-            lost = only_copies(own, [peer.executive for peer in peers if peer is not self])
-            own.record_shutdown(Exited(tuple(lost), waited))
-        others = set(own.totem.members) - {self.nodeid}
         # The daemon can only go by what it knew when it was told to leave.
         known_at = self.common(asked_at) - self.settings.token
-        has_vote = any(peer._has_device_voted_since(known_at) for peer in peers if peer is not self)
-        is_needed = takes_quorum(own, others, with_device=has_vote)
-        is_cut_short = self.stop_scale < 1 and waited >= PROGRAMS_END_TIMEOUT * self.stop_scale
-        if is_intact and is_needed and not is_cut_short:
-            running = (name for peer in peers if peer is not self for name in peer._stoppable_components())
-            own.record_shutdown(TookQuorum(tuple(running)))
+        for observation in observe_exit(own, members, waited, known_at):
+            own.record_shutdown(observation)
         self._end("leave")
-
-    def _stoppable_components(self) -> list[str]:
-        """Return the running components, unless maintenance, a mismatch or a failed stop keeps them."""
-        amf = self.executive.services.get(Amf.id)
-        if not (isinstance(amf, Amf) and amf.status.participates) or amf.table.is_in_maintenance(self.nodeid):
-            return []
-        stuck = {service_of(record.component.name) for record in amf.local.inventory.stuck}
-        running = () if self.guard.has_failed_stop else self.guard.components.running
-        return sorted(name for name in running if service_of(name) not in stuck)
 
     def restart(self, away: float) -> None:
         """Restart a running daemon cleanly. The next one starts `away` seconds after its exit."""
@@ -371,16 +312,9 @@ class Node:
             self.world.history.disks_lost.add(self.nodeid)
         self._end(how)
 
-    def _may_leave_services(self) -> bool:
-        amf = self.executive.services.get(Amf.id)
-        if not isinstance(amf, Amf) or amf.status.lifecycle is Lifecycle.LEFT:
-            return False
-        has_failed = bool(amf.local.inventory.stuck) or self.guard.has_failed_stop
-        return has_failed or amf.table.is_in_maintenance(self.nodeid) or self.stop_scale < 1
-
     def _end(self, how: str) -> None:
         self.executive.update_maintenance()  # the last delivered message may have ended maintenance
-        if how == "leave" and self._may_leave_services():
+        if how == "leave" and may_leave_services(self.executive, self.guard):
             self.executive.record_shutdown(MayLeaveServices())
         if how == "lost" or (how == "leave" and self._watchdog.may_disarm()):
             self._watchdog.disarm()
@@ -405,12 +339,9 @@ class Node:
             self.world.later(away, start)
 
     def power_off(self, ring_ids_lost: int = 0) -> None:
-        """Cut the power of the whole machine. The ring id file is never synced, and may lose its last writes.
-        """
-        if self.powered and ring_ids_lost and self.disk.ring_seq and len(self._ring_seqs) > 1:
-            del self._ring_seqs[max(1, len(self._ring_seqs) - ring_ids_lost) :]
-            self.disk.ring_seq, self._is_rewound = self._ring_seqs[-1], True
-            self.world.record(Stored(self.world.now, self.incarnation, self.disk.ring_seq, is_rewound=True))
+        """Cut the power of the whole machine. The ring id file may lose its last writes."""
+        if self.powered and ring_ids_lost:
+            self._ring_id_file.lose_writes(self.disk, self.incarnation, ring_ids_lost)
         self.powered = self._starts_again = False
         self._watchdog.disarm()
         self.end("crash")
@@ -519,32 +450,6 @@ class Node:
 
     # Configuration.
 
-    def configure(self, factor: float) -> None:
-        """Rewrite the configuration file with the plan's timeouts times `factor`. 0 makes the file invalid.
-        """
-        if not factor:
-            self.file = None
-            return
-        times = {name: getattr(self._planned, name) * factor for name in SCALED}
-        self.file = replace(self._planned, **times)
-
-    def scale_token(self, factor: float) -> None:
-        """Write the plan's token and consensus timeouts times `factor` to the configuration file."""
-        times = {name: getattr(self._usual, name) * factor for name in ("token", "consensus")}
-        self.file = self._planned = replace(self._usual, **times)
-        keys = {f"runtime.config.totem.{name}": u32(round(time * 1000)) for name, time in times.items()}
-        self.options = replace(self.options, keys={**self.options.keys, **keys})
-
-    def set_votes(self, votes: int) -> None:
-        """Write the node's own votes to the configuration file."""
-        keys = {**self.options.keys, "quorum.votes": u32(votes)}
-        self.options = replace(self.options, quorum=replace(self.options.quorum, votes=votes), keys=keys)
-
-    def set_tie_breaker(self, breaker: TieBreaker) -> None:
-        """Write another tie breaker to the configuration file."""
-        quorum = replace(self.options.quorum, tie_breaker=breaker, configured_tie_breaker=breaker)
-        self.options = replace(self.options, quorum=quorum)
-
     def read_options(self) -> ExecutiveOptions:
         """Return the options in the configuration file, other than the timeouts."""
         return self.options
@@ -562,11 +467,14 @@ class Node:
         self.carry_out()
 
     def _on_configuration_read(self, serial: int, task: FileTask | None) -> None:
-        findings = ConfigResult(("corosync.conf:1: simulated syntax error",), None)
-        if self.file is not None and task is not None:
-            findings, self.options = self.config_files.carry_out(task, self.file, self.read_options())
-        elif self.file is not None:
-            findings = ConfigResult((), Reconfiguration(self.file, self.read_options(), self.options.keys))
+        files = self.config_files
+        if files.settings is None:
+            findings = ConfigResult(("corosync.conf:1: simulated syntax error",), None)
+        elif task is not None:
+            findings, self.options = files.carry_out(task, files.settings, self.read_options())
+        else:
+            options = self.read_options()
+            findings = ConfigResult((), Reconfiguration(files.settings, options, options.keys))
         self.executive.configuration_read(serial, findings, self.process.now())
         self.runner.carry_out()
 
@@ -608,18 +516,18 @@ class Node:
 
     def _on_device_stop_job(self) -> None:
         """Stop the device first, as systemd does, unless its stop command ends the daemon before it."""
-        job, device = "restart" if self.machine.is_restarting else "stop", self.clients.program(DEVICE_PID)
-        if not isinstance(device, QuorumDevice) or job in device.outlasts:
+        job, device = "restart" if self.machine.is_restarting else "stop", self._device
+        if device is None or job in device.outlasts:
             return
         own = self.executive
         if takes_quorum(own, set(own.totem.members), with_device=False):
-            own.record_shutdown(TookQuorum(tuple(self._stoppable_components())))
+            own.record_shutdown(TookQuorum(stoppable_components(own, self.guard)))
         self.clients.run_on_program(DEVICE_PID, device.service, lambda _: device.stop())
 
-    def _has_device_voted_since(self, since: float) -> bool:
-        """Return True if the node's quorum device runs, and may have cast its vote since that time."""
+    @property
+    def _device(self) -> QuorumDevice | None:
         device = self.clients.program(DEVICE_PID)
-        return isinstance(device, QuorumDevice) and device.unvoted_since > since
+        return device if isinstance(device, QuorumDevice) else None
 
     @property
     def serving(self) -> bool:
@@ -657,7 +565,7 @@ class Node:
                 if self.up:
                     self.process.do(self._advance)
             case StoreRingId(seq):
-                self._store_ring_seq(seq)
+                self._ring_id_file.store(self.disk, self.incarnation, seq)
             case Log(subsystem, priority, text):
                 self._log(subsystem, priority, text)
                 self.clients.on_node_ready()
@@ -687,75 +595,3 @@ class Node:
     def _log(self, subsystem: str, priority: int, text: str) -> None:
         if self.world.traced and priority <= 7:
             self.world.mark(self.incarnation, "log", f"{priority} [{subsystem}] {text}")
-
-    def _store_ring_seq(self, seq: int) -> None:
-        self.disk.ring_seq = seq
-        self._ring_seqs.append(seq)
-        self.world.record(Stored(self.world.now, self.incarnation, seq))
-
-    # State for the run's settling test and the checkers.
-
-    def is_synchronised(self, members: tuple[int, ...]) -> bool:
-        """Return True if the node is synchronised in a ring of `members`, with nothing to send or missing."""
-        if not self.serving or self.leaving or self.executive.is_config_comparison_pending:
-            return False
-        if self.executive.map.text(CATCHING_UP_KEY):
-            return False
-        core = self.executive.totem.core
-        return (
-            core.state is State.OPERATIONAL
-            and core.memb == members
-            and not (core.q_new or core.q_trans or self.executive.totem._packer.staged)
-            and not core.regular_q.miss_count
-            and not any(map(self._has_work, self.clients.programs.values()))
-        )
-
-    def _has_work(self, program: Program) -> bool:
-        """Return True if a client has work left. A call that is blocked for lack of quorum does not count."""
-        # Allow one token timeout for ordinary responses, and for votes to be counted after a synchronisation.
-        for_long = self.world.now > max(self.synchronised_since, program.awaited_since) + self.settings.token
-        no_quorum = self.options.votequorum and not self.executive.quorate
-        waits = program.awaited is not None and for_long and no_quorum
-        if self.world.now > self.synchronised_since + self.settings.token and self._waits_for_state(program):
-            return False
-        if no_quorum and program.service == "ckpt" and self.awaits_checkpoint:
-            return False
-        if no_quorum and self._refuses_changes(program):
-            return False
-        return program.backing_off or program.busy or (self.clients.has_more(program) and not waits)
-
-    @property
-    def awaits_checkpoint(self) -> bool:
-        """True if calls are refused because only absent nodes may have their checkpoint."""
-        checkpoints = self.executive.services.get(Ckpt.id) if self.serving else None
-        return isinstance(checkpoints, Ckpt) and is_awaiting(checkpoints)
-
-    def _refuses_changes(self, program: Program) -> bool:
-        """Return True if the votes are counted, and a client's changes get TRY_AGAIN until quorum returns."""
-        if self.world.now <= self.synchronised_since + self.settings.token:
-            return False
-        checkpoints, queues = self.executive.services.get(Ckpt.id), self.executive.services.get(Msg.id)
-        if program.service == "ckpt" and isinstance(checkpoints, Ckpt):
-            return checkpoints._scheduler.refuses_changes()
-        if program.service == "msg" and isinstance(queues, Msg):
-            return queues._waits_for_quorum and queues._quorum_wait.has_expired
-        return False
-
-    def _waits_for_state(self, program: Program) -> bool:
-        """Return True if the client waits for durable state, which may be newer on nodes that are down.
-
-        With `wait_for_all`, the ring may write it although this node has no quorum.
-        """
-        durable = self.executive.services.get(Durable.id)
-        if program.service not in ("ckpt", "msg") or not isinstance(durable, Durable):
-            return False
-        return durable.is_unavailable or (durable.is_writable and not self.executive.quorate)
-
-    def position(self) -> tuple[object, int]:
-        """Return the ring id and the highest delivered sequence number."""
-        core = self.executive.totem.core
-        return core.ring_id, core.my_high_delivered
-
-    def sizes(self) -> Sizes:
-        """Return a sample of the node's queue and table sizes."""
-        return Sizes(self.world.now, self.incarnation, sizes(self.executive))

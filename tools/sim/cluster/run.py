@@ -31,6 +31,7 @@ from aisexec_tools.sim.cluster.history import Answered, History, ProgramSent, Re
 from aisexec_tools.sim.cluster.knet import KnetNetwork, address
 from aisexec_tools.sim.cluster.network import Network
 from aisexec_tools.sim.cluster.sealed import SealedNetwork
+from aisexec_tools.sim.cluster.settling import awaits_checkpoint, have_same_position, is_synchronised
 from aisexec_tools.sim.cluster.sizes import limits
 from aisexec_tools.sim.durable.go_on import has_given_up_data
 from aisexec_tools.sim.plans.plan import Plan, Votes, lifetime
@@ -255,7 +256,9 @@ class Simulation:
         for nodeid, node in self.network.nodes.items():
             node.is_corosync = nodeid in history.corosync
             if weights[nodeid] != 1:
-                node.set_votes(weights[nodeid])
+                own_keys = {**node.options.keys, "quorum.votes": u32(weights[nodeid])}
+                own_quorum = replace(node.options.quorum, votes=weights[nodeid])
+                node.options = replace(node.options, quorum=own_quorum, keys=own_keys)
         self.conductor = StepRunner(self.network, plan)
         self.conductor.schedule()
         factor = max((float(step.arguments[1]) for step in plan.steps if step.verb == "token"), default=1.0)
@@ -341,7 +344,7 @@ class Simulation:
         """Extend the deadline once if calls wait for the checkpoint of a dead node. Return True if settled.
         """
         history = self.network.history
-        if not any(node.awaits_checkpoint for node in self.network.nodes.values()):
+        if not any(map(awaits_checkpoint, self.network.nodes.values())):
             return False
         history.must_settle_by += PROMISED_WAIT * (1 + CLOCK_TOLERANCE)
         return self._settle(history.must_settle_by)
@@ -411,8 +414,8 @@ class Simulation:
 
     def _is_at_one_position(self) -> bool:
         """Return True if all running nodes have delivered the same messages, and are between two turns."""
-        positions = {node.position() for node in self.network.nodes.values() if node.up}
-        return len(positions) <= 1 and not self.network.has_blocked_process
+        running = (node for node in self.network.nodes.values() if node.up)
+        return have_same_position(running) and not self.network.has_blocked_process
 
     def _last_step(self) -> float:
         """Return the time of the last step or of healing. Workload steps may follow the last fault."""
@@ -447,9 +450,7 @@ class Simulation:
             return False
         members = self._alive()
         nodes = [self.network.nodes[n] for n in members]
-        return (
-            all(node.is_synchronised(members) for node in nodes) and len({n.position() for n in nodes}) <= 1
-        )
+        return all(is_synchronised(node, members) for node in nodes) and have_same_position(nodes)
 
 
 def _has_long_messages(step: Step) -> bool:

@@ -5,13 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from typing import Final, NamedTuple
 
+from aisexec.exit_limits import PROGRAMS_END_TIMEOUT
 from aisexec.node.executive import Executive
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.data.kv.engine import KeyValue
 from aisexec.services.data.msg.engine import Msg
+from aisexec.services.failover.amf.cluster.status import Lifecycle
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.state_keys import CATCHING_UP_KEY, DISK_KEY
+from aisexec_tools.sim.cluster.programs import SimulatedPrograms
+from aisexec_tools.sim.guard.machine import service_of
+from aisexec_tools.sim.programs.device import QuorumDevice
 
 SHUTDOWNS: Final = "shutdowns"
 """The `Snapshot.service` of these observations."""
@@ -68,6 +73,51 @@ def watch_fences(ledger: Ledger, record: Callable[[object], None]) -> None:
     fences.fencing.set_targets = on_targets  # type: ignore[method-assign]
 
 
+class Member(NamedTuple):
+    """A member of the ring, at the time when a node has left it."""
+
+    executive: Executive
+    guard: SimulatedPrograms
+    device: QuorumDevice | None
+    is_serving: bool
+    is_leaving: bool
+
+
+def observe_exit(
+    own: Executive, members: Sequence[Member], waited: float, known_at: float
+) -> Iterator[Exited | TookQuorum]:
+    """Yield what the other members lack, if all still work in this ring. A vote counts from `known_at` on."""
+    if not all(one.is_serving and one.executive.totem.ring_id == own.totem.ring_id for one in members):
+        return
+    others = [one for one in members if one.executive is not own]
+    if not all(one.is_leaving for one in members):
+        yield Exited(tuple(_only_copies(own, [one.executive for one in others])), waited)
+    has_vote = any(one.device is not None and one.device.unvoted_since > known_at for one in others)
+    is_cut_short = own.stop_scale < 1 and waited >= PROGRAMS_END_TIMEOUT * own.stop_scale
+    if takes_quorum(own, set(own.totem.members) - {own.nodeid}, with_device=has_vote) and not is_cut_short:
+        running = (name for one in others for name in stoppable_components(one.executive, one.guard))
+        yield TookQuorum(tuple(running))
+
+
+def stoppable_components(own: Executive, guard: SimulatedPrograms) -> tuple[str, ...]:
+    """Return the running components, unless maintenance, a mismatch or a failed stop keeps them."""
+    amf = own.services.get(Amf.id)
+    if not (isinstance(amf, Amf) and amf.status.participates) or amf.table.is_in_maintenance(own.nodeid):
+        return ()
+    stuck = {service_of(record.component.name) for record in amf.local.inventory.stuck}
+    running = () if guard.has_failed_stop else guard.components.running
+    return tuple(sorted(name for name in running if service_of(name) not in stuck))
+
+
+def may_leave_services(own: Executive, guard: SimulatedPrograms) -> bool:
+    """Return True if `MayLeaveServices` applies to this exit."""
+    amf = own.services.get(Amf.id)
+    if not isinstance(amf, Amf) or amf.status.lifecycle is Lifecycle.LEFT:
+        return False
+    has_failed = bool(amf.local.inventory.stuck) or guard.has_failed_stop
+    return has_failed or amf.table.is_in_maintenance(own.nodeid) or own.stop_scale < 1
+
+
 def takes_quorum(own: Executive, staying: Set[int], *, with_device: bool) -> bool:
     """Return True if a shutdown leaves the nodes that stay no majority, and the manual promises a wait."""
     ledger, amf = own.services.get(Ledger.id), own.services.get(Amf.id)
@@ -81,7 +131,7 @@ def takes_quorum(own: Executive, staying: Set[int], *, with_device: bool) -> boo
     return bool(staying) and not ledger.facts.memory.charters.is_majority(staying, with_device=with_device)
 
 
-def only_copies(own: Executive, others: Sequence[Executive]) -> Iterator[str]:
+def _only_copies(own: Executive, others: Sequence[Executive]) -> Iterator[str]:
     """Name the data that `own` has completely, and that all `others` have yet to receive."""
     for number, service in own.services.items():
         peers = [other.services.get(number) for other in others]

@@ -67,7 +67,7 @@ class ConfiguredNode(Node):
             found = files.read(self.texts, self.nodeid).reconfiguration
             if self.is_destroyed or found is None:
                 return
-            self.file, self.options = found.settings, found.options
+            self.config_files.settings, self.options = found.settings, found.options
         super().start()
 
     def _on_configuration_read(self, serial: int, task: FileTask | None) -> None:

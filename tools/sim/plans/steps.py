@@ -281,7 +281,7 @@ class StepRunner:
         node, factor = self.network.nodes[self._node(step.arguments[0])], float(step.arguments[1])
         if factor and not FACTOR_MIN <= factor <= 1.0:
             raise ValueError(f"FACTOR must be 0, or between {FACTOR_MIN} and 1")
-        return lambda: node.configure(factor)
+        return lambda: node.config_files.scale_timeouts(factor)
 
     def _for_whole_run(self, step: Step) -> Callable[[], None]:
         """Validate a step that has taken effect when the cluster was built."""
@@ -300,7 +300,7 @@ class StepRunner:
         node, factor = self.network.nodes[self._node(step.arguments[0])], float(step.arguments[1])
         if not 1.0 <= factor <= TOKEN_FACTOR_MAX:
             raise ValueError(f"FACTOR must be between 1 and {TOKEN_FACTOR_MAX:g}")
-        return lambda: node.scale_token(factor)
+        return lambda: setattr(node, "options", node.config_files.scale_token(factor, node.options))
 
     def _tie_breaker(self, step: Step) -> Callable[[], None]:
         node, choice = self.network.nodes[self._node(step.arguments[0])], step.arguments[1]
@@ -309,7 +309,12 @@ class StepRunner:
         breaker = {"lowest": TieBreaker.LOWEST, "highest": TieBreaker.HIGHEST}.get(choice)
         if breaker is None:
             raise ValueError("the tie breaker must be lowest or highest")
-        return lambda: node.set_tie_breaker(breaker)
+
+        def act() -> None:
+            quorum = replace(node.options.quorum, tie_breaker=breaker, configured_tie_breaker=breaker)
+            node.options = replace(node.options, quorum=quorum)
+
+        return act
 
     def _own_files(self, step: Step) -> Callable[[], None]:
         for node in self.network.nodes.values():

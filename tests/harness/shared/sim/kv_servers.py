@@ -6,6 +6,7 @@ from aisexec.config.explain import check_report, store_report
 from aisexec.config.store_pause import longest_pause
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import Assembler, pack_call
+from aisexec_tools.sim.cluster.settling import is_synchronised
 from aisexec_tools.sim.rehearsal.files import File, Files
 from aisexec_tools.sim.rehearsal.fixture import RehearsedCluster
 from aisexec_tools.sim.rehearsal.model import _each, read
@@ -57,7 +58,7 @@ class Servers(RehearsedCluster):
         for node in self.nodes.values():
             node.start()
         nodes = self.nodes
-        assert self.wait(lambda: all(one.is_synchronised(tuple(nodes)) for one in nodes.values()), 30)
+        assert self.wait(lambda: all(is_synchronised(one, tuple(nodes)) for one in nodes.values()), 30)
         self.clients = {one: self.admit(nodes[one], 4000, kv.SERVICE_NAME, StoreClient) for one in nodes}
         self.write(1, b"first", b"1")
 

@@ -14,6 +14,7 @@ from aisexec_ipc.status.health import Release
 from aisexec_tools.sim.cluster.fence_devices import SUPPLIES
 from aisexec_tools.sim.cluster.history import Forecast
 from aisexec_tools.sim.cluster.network import Network
+from aisexec_tools.sim.cluster.settling import is_synchronised
 from aisexec_tools.sim.plans.plan import Plan, Step, parameters
 
 HARMLESS: Final = ("use", "amf.watch")
@@ -33,7 +34,7 @@ def note_step(network: Network, plan: Plan, step: Step) -> None:
     times = [inf if word == "end" else float(word) for name, word in pairs if name in ("SECONDS", "TIME")]
     history.disturbances.append((now, now + max(times, default=0.0)))
     nodes = network.nodes.values()
-    if not all(node.is_synchronised(members) and Amf.id in node.executive.services for node in nodes):
+    if not all(is_synchronised(node, members) and Amf.id in node.executive.services for node in nodes):
         return
     for lost in _lost_by(step, members):
         observer = network.nodes[min(set(members) - {lost})]
