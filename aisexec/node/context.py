@@ -87,7 +87,9 @@ class Node(Protocol):
     def tell(self, client: int, parts: tuple[Buffer, ...]) -> None: ...
     def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm: ...
     def decide_quorum(self, quorate: bool) -> None: ...
-    def read_configuration(self, done: Callable[[ConfigResult], None], task: FileTask | None) -> None: ...
+    def read_configuration(
+        self, done: Callable[[ConfigResult], None], task: FileTask | None = ...
+    ) -> None: ...
     def write_journal(
         self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]
     ) -> None: ...
@@ -104,6 +106,21 @@ class ServiceContext:
         self.nodeid = executive.nodeid
         self.map = executive.map
         self.machine = executive.machine
+        self.newest_quorum = executive.newest_quorum
+        self.exit_status = executive.exit_status
+        self.links = executive.links
+        self.slices = executive.slices
+        self.batches = cast("Batches", executive)  # `NodeState` is one
+        self.call_later = executive.call_later
+        self.decide_quorum = executive.decide_quorum
+        self.read_configuration = executive.read_configuration
+        self.reconfigure = executive.reconfigure
+        self.use_definitions = executive.use_definitions
+        self.write_journal = executive.write_journal
+        self.queued_bytes = executive.buffers.queued_bytes
+        self.open_buffer = executive.buffers.open_buffer
+        self.read_buffer = executive.buffers.read_buffer
+        self.release_buffer = executive.buffers.release_buffer
 
     @property
     def now(self) -> float:
@@ -163,10 +180,6 @@ class ServiceContext:
         return self._executive.totem.last_rotation_at
 
     @property
-    def newest_quorum(self) -> NewestQuorum:
-        return self._executive.newest_quorum
-
-    @property
     def is_up_to_date(self) -> bool:
         return self._executive.totem.is_up_to_date
 
@@ -195,10 +208,6 @@ class ServiceContext:
         return self._executive.joined_in
 
     @property
-    def exit_status(self) -> ExitStatus:
-        return self._executive.exit_status
-
-    @property
     def others_are_stopping_processes(self) -> bool:
         others = (service for service in self._executive.services.values() if service.context is not self)
         return any(has_time_left(service.exit_waits(Stage.STOPPING), self.now) for service in others)
@@ -207,21 +216,8 @@ class ServiceContext:
     def link_up(self) -> bool:
         return self._executive.link_up
 
-    @property
-    def links(self) -> Links | None:
-        return self._executive.links
-
     def reaches(self, nodeid: int) -> bool:
         return self._executive.totem.is_member_or_candidate(nodeid)
-
-    def read_configuration(self, done: Callable[[ConfigResult], None], task: FileTask | None = None) -> None:
-        self._executive.read_configuration(done, task)
-
-    def reconfigure(self, reconfiguration: Reconfiguration) -> None:
-        self._executive.reconfigure(reconfiguration)
-
-    def use_definitions(self, cluster: Cluster) -> None:
-        self._executive.use_definitions(cluster)
 
     def reopen_logs(self, client: int, done: bytes, failed: bytes) -> None:
         self._executive.emit(ReopenLogs(client, done, failed))
@@ -267,22 +263,11 @@ class ServiceContext:
         if clients:
             self._executive.emit_event(Events(tuple(clients), parts))
 
-    @property
-    def batches(self) -> Batches:
-        return cast("Batches", self._executive)  # `NodeState` is one
-
     def close(self, client: int, reason: str) -> None:
         self._executive.emit(CloseClient(client, reason))
 
     def log(self, priority: int, text: str) -> None:
         self._executive.emit(Log(self._subsystem, priority, text))
-
-    def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm:
-        return self._executive.call_later(delay, callback)
-
-    @property
-    def slices(self) -> Slices:
-        return self._executive.slices
 
     def report_nodes_off(self, nodes: Set[int]) -> None:
         for service in self._executive.services.values():
@@ -291,9 +276,6 @@ class ServiceContext:
     def report_device_vote(self, votes: bool) -> None:
         for service in self._executive.services.values():
             service.on_device_voted(votes)
-
-    def decide_quorum(self, quorate: bool) -> None:
-        self._executive.decide_quorum(quorate)
 
     def want_token(self) -> None:
         self._executive.totem.call_when_token_passed()
@@ -310,9 +292,6 @@ class ServiceContext:
     def store_expected_votes(self, votes: int) -> None:
         self._executive.emit(StoreExpectedVotes(votes))
 
-    def write_journal(self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]) -> None:
-        self._executive.write_journal(next_step, done)
-
     @property
     def awaited_nodes(self) -> frozenset[int]:
         return self._executive.totem.awaited_nodes
@@ -328,15 +307,3 @@ class ServiceContext:
 
     def shut_down(self, reason: str, exit_code: int, *, leave: bool) -> None:
         self._executive.emit(Shutdown(reason, exit_code, leave))
-
-    def queued_bytes(self, client: int) -> int:
-        return self._executive.buffers.queued_bytes(client)
-
-    def open_buffer(self, client: int, path: str, size: int) -> None:
-        self._executive.buffers.open_buffer(client, path, size)
-
-    def read_buffer(self, client: int, cookie: int, offset: int, size: int) -> bytes:
-        return self._executive.buffers.read_buffer(client, cookie, offset, size)
-
-    def release_buffer(self, client: int, cookie: int) -> None:
-        self._executive.buffers.release_buffer(client, cookie)

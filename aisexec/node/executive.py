@@ -117,7 +117,7 @@ class Executive(NodeState):
         services = self.services.values()
         self._senders = [s for s in services if type(s).on_token_passed is not Service.on_token_passed]
         """The services that override `token_passed`."""
-        self.connections = Connections(self.services, self.map, options.rights, self.emit)
+        self.connections = Connections(self.services, self.map, lambda: self.options.rights, self.emit)
         self.clients = self.connections.clients
         self._messages: dict[int, Mapping[int, Message]] = {n: s.messages() for n, s in self.services.items()}
         self.sync = Sync(self, list(self.services.values()))
@@ -345,7 +345,7 @@ class Executive(NodeState):
             self._take_settings(new.settings)
             for service in self.services.values():
                 service.on_reconfigured(old, self.options)
-        self.connections.use_rights(self.options.rights)
+        self.connections.review()
         runtime_keys.note_rights_read(self.map, self.now)
         self.emit(Reconfigured(new.world))
 

@@ -29,8 +29,6 @@ LEGEND = """\
   *  shows the violation
 """
 
-_SIGNS = {"COMMIT": ":", "RECOVERY": ":", "GATHER": ":"}
-
 
 def trace(result: Result, *, width: int = WIDTH) -> str:
     """Return a run's timeline. States, faults and log lines appear only if the run was traced."""
