@@ -50,6 +50,7 @@ from aisexec_tools.sim.cluster.releases import (
     own_files,
 )
 from aisexec_tools.sim.cluster.shutdowns import (
+    SHUTDOWNS,
     MayLeaveServices,
     Member,
     TookQuorum,
@@ -287,7 +288,7 @@ class Node:
         # The daemon can only go by what it knew when it was told to leave.
         known_at = self.common(asked_at) - self.settings.token
         for observation in observe_exit(own, members, waited, known_at):
-            own.record_shutdown(observation)
+            own.record_sample(SHUTDOWNS, observation)
         self._end("leave")
 
     def restart(self, away: float) -> None:
@@ -315,7 +316,7 @@ class Node:
     def _end(self, how: str) -> None:
         self.executive.update_maintenance()  # the last delivered message may have ended maintenance
         if how == "leave" and may_leave_services(self.executive, self.guard):
-            self.executive.record_shutdown(MayLeaveServices())
+            self.executive.record_sample(SHUTDOWNS, MayLeaveServices())
         if how == "lost" or (how == "leave" and self._watchdog.may_disarm()):
             self._watchdog.disarm()
         self.up = False
@@ -521,7 +522,7 @@ class Node:
             return
         own = self.executive
         if takes_quorum(own, set(own.totem.members), with_device=False):
-            own.record_shutdown(TookQuorum(stoppable_components(own, self.guard)))
+            own.record_sample(SHUTDOWNS, TookQuorum(stoppable_components(own, self.guard)))
         self.clients.run_on_program(DEVICE_PID, device.service, lambda _: device.stop())
 
     @property

@@ -163,39 +163,32 @@ class WatchedExecutive(Executive):
         if isinstance(notices, Notices) and {"kv", "msg"}.intersection(node.world.services):
             notices.check = partial(self._check_notices, notices)  # type: ignore[method-assign]
         if isinstance(ledger := self.services.get(Ledger.id), Ledger):
-            watch_fences(ledger, self.record_shutdown)
-            watch_invariants(ledger, self._record_broken)
+            watch_fences(ledger, partial(self.record_sample, SHUTDOWNS))
+            watch_invariants(ledger, partial(self.record_sample, BROKEN))
 
-    def record_shutdown(self, content: object) -> None:
-        """Record an observation of `aisexec_tools.sim.cluster.shutdowns`."""
+    def record_sample(self, service: str, content: object) -> None:
+        """Record an observation directly, so that the daemon's turns stay as they are."""
         node, world = self.node, self.node.world
-        world.record(Snapshot(world.now, node.incarnation, SHUTDOWNS, "sample", self._installed, content))
+        world.record(Snapshot(world.now, node.incarnation, service, "sample", self._installed, content))
 
     def check_invariants(self) -> None:
         """Record the invariants that AMF's table or inventory breaks, if there are any."""
         if self._failover is not None and (broken := broken_invariants(self._failover)):
-            self._record_broken(broken)
-
-    def _record_broken(self, broken: tuple[str, ...]) -> None:
-        node, world = self.node, self.node.world
-        world.record(Snapshot(world.now, node.incarnation, BROKEN, "sample", self._installed, broken))
+            self.record_sample(BROKEN, broken)
 
     def _check_notices(self, notices: Notices) -> None:
         """Record the levels at each check, because they can change between two checks unnoticed."""
         Notices.check(notices)
         if notices.has_replicas:
-            node, world, content = self.node, self.node.world, levels(notices, self.services)
-            world.record(Snapshot(world.now, node.incarnation, NOTICES, "sample", self._installed, content))
+            self.record_sample(NOTICES, levels(notices, self.services))
 
     def _sample(self, service: str, incarnation: Incarnation) -> None:
-        """Record a service's sample directly, so that the daemon's turns stay as they are."""
         node, world, sample = self.node, self.node.world, SERVICES[service].sample
         if sample is None or not node.up or node.incarnation != incarnation:
             return
         for engine in self.services.values() if self.ready and not node.paused else ():
             if engine.socket == service:
-                content = sample(engine)
-                world.record(Snapshot(world.now, incarnation, service, "sample", self._installed, content))
+                self.record_sample(service, sample(engine))
                 if engine is self._failover and world.now % INVARIANTS_INTERVAL < SAMPLE_INTERVAL:
                     self.check_invariants()
         world.later(SAMPLE_INTERVAL, partial(self._sample, service, incarnation))
