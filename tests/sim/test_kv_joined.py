@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aisexec.node.executive import Executive
+from aisexec.node.connections import Connections
 from aisexec.services.data.kv import engine
 from aisexec.services.data.kv.catch_up import CatchUp, Copy
 from aisexec.services.data.kv.messages import Function
@@ -74,7 +74,7 @@ def test_each_call_has_its_own_revision_event_and_error(cluster, put_each):
 def test_joined_puts_have_the_rights_of_their_client(cluster, put_each, monkeypatch, is_application, stored):
     for function, keys in (Function.APPLICATION_PUTS, 3), (Function.RESERVE_PUTS, 5):
         monkeypatch.setitem(engine.WRITE_LIMITS, function, engine.WRITE_LIMITS[function]._replace(keys=keys))
-    with patch.object(Executive, "is_application", return_value=is_application):
+    with patch.object(Connections, "is_application", return_value=is_application):
         caller = cluster.admit(cluster.nodes[1], 5000, kv.SERVICE_NAME, StoreClient)
     send_together(caller, [*(kv.Put(b"%d" % number) for number in range(6)), kv.Put(b"first", b"2")])
     is_refused = [one.result == kv.Failure(kv.Error.NO_SPACE) for one in answers_of(cluster, caller, 7)]

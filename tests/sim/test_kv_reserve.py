@@ -5,7 +5,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aisexec.node.executive import Executive
+from aisexec.node.connections import Connections
 from aisexec.services.data.kv.catch_up import CatchUp
 from aisexec.services.data.kv.engine import WRITE_LIMITS
 from aisexec.services.data.kv.messages import Function
@@ -36,7 +36,7 @@ def cluster(monkeypatch):
 
 
 def connect(cluster, nodeid, is_application=False):
-    with patch.object(Executive, "is_application", return_value=is_application):
+    with patch.object(Connections, "is_application", return_value=is_application):
         return cluster.admit(cluster.nodes[nodeid], next(NUMBERS), kv.SERVICE_NAME, StoreClient)
 
 

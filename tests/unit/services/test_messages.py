@@ -7,7 +7,7 @@ one of the nodes, and its multicasts are compared with those of that node.
 from __future__ import annotations
 
 import struct
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
 from types import SimpleNamespace
 from typing import Any, NamedTuple
@@ -16,6 +16,7 @@ import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.node.executive import Executive, ExecutiveOptions
+from aisexec.node.outgoing import Outgoing
 from aisexec.node.sync import Sync
 from aisexec.services.base import messages
 from aisexec.totem import wire
@@ -156,6 +157,7 @@ class Shadow:
         known = {number: one for number, one in self.executive.services.items() if number < OURS}
         self.executive.services = known
         self.executive.sync = sync = Sync(self.executive, list(known.values()))
+        self.executive.outgoing = Outgoing(self.executive.totem, sync, Counter())
         # A node without aisexec's own services would be refused as outdated.
         sync.members_with = lambda service: sync.aisexec_members  # type: ignore[method-assign]
         self.executive.start(0.0)
