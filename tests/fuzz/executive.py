@@ -214,7 +214,7 @@ class Stage:
         )
         self.executive = Executive(FAST, 1, 0, options, self.memory)
         self.totem = LoopedTotem(self.executive)
-        self.executive.totem = self.totem
+        self.executive.totem = self.executive.intake._totem = self.executive.outgoing._totem = self.totem
         self.libraries: dict[int, LibraryModel] = {}
         self.answers: dict[int, int] = {}
         self.closed: dict[int, str] = {}
