@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence, Set
-from typing import Protocol
+from typing import Protocol, cast
 
 from aisexec.config.types.cluster import Cluster
 from aisexec.config.types.options import ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.icmap import Icmap
 from aisexec.journal.steps import Step
+from aisexec.node.connections import Connections
 from aisexec.node.effects import (
     CloseClient,
     Event,
@@ -19,6 +20,7 @@ from aisexec.node.effects import (
     Shutdown,
     StoreExpectedVotes,
 )
+from aisexec.node.outgoing import Outgoing
 from aisexec.node.standstill import Standstill
 from aisexec.node.sync import Sync
 from aisexec.services.base.exit import ExitStatus, Stage, has_time_left
@@ -64,6 +66,8 @@ class Node(Protocol):
     totem: Totem
     sync: Sync
     standstill: Standstill
+    connections: Connections
+    outgoing: Outgoing
     buffers: Buffers
     machine: Machine
     links: Links | None
@@ -81,16 +85,11 @@ class Node(Protocol):
     def emit_event(self, event: EventEffect) -> None: ...
     def respond(self, client: int, message: bytes | tuple[Buffer, ...]) -> None: ...
     def tell(self, client: int, parts: tuple[Buffer, ...]) -> None: ...
-    def reached_limit(self, client: int) -> None: ...
-    @property
-    def batches(self) -> Batches: ...
-    def multicast(self, parts: Sequence[Buffer], *, safe: bool, tentative: bool = ...) -> bool: ...
-    def cancel_multicast(self, parts: Sequence[bytes]) -> bool: ...
     def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm: ...
-    def call_when_token_passed(self) -> None: ...
-    def pace_sync(self) -> None: ...
     def decide_quorum(self, quorate: bool) -> None: ...
-    def read_configuration(self, done: Callable[[ConfigResult], None], task: FileTask | None) -> None: ...
+    def read_configuration(
+        self, done: Callable[[ConfigResult], None], task: FileTask | None = ...
+    ) -> None: ...
     def write_journal(
         self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]
     ) -> None: ...
@@ -107,6 +106,21 @@ class ServiceContext:
         self.nodeid = executive.nodeid
         self.map = executive.map
         self.machine = executive.machine
+        self.newest_quorum = executive.newest_quorum
+        self.exit_status = executive.exit_status
+        self.links = executive.links
+        self.slices = executive.slices
+        self.batches = cast("Batches", executive)  # `NodeState` is one
+        self.call_later = executive.call_later
+        self.decide_quorum = executive.decide_quorum
+        self.read_configuration = executive.read_configuration
+        self.reconfigure = executive.reconfigure
+        self.use_definitions = executive.use_definitions
+        self.write_journal = executive.write_journal
+        self.queued_bytes = executive.buffers.queued_bytes
+        self.open_buffer = executive.buffers.open_buffer
+        self.read_buffer = executive.buffers.read_buffer
+        self.release_buffer = executive.buffers.release_buffer
 
     @property
     def now(self) -> float:
@@ -166,10 +180,6 @@ class ServiceContext:
         return self._executive.totem.last_rotation_at
 
     @property
-    def newest_quorum(self) -> NewestQuorum:
-        return self._executive.newest_quorum
-
-    @property
     def is_up_to_date(self) -> bool:
         return self._executive.totem.is_up_to_date
 
@@ -198,10 +208,6 @@ class ServiceContext:
         return self._executive.joined_in
 
     @property
-    def exit_status(self) -> ExitStatus:
-        return self._executive.exit_status
-
-    @property
     def others_are_stopping_processes(self) -> bool:
         others = (service for service in self._executive.services.values() if service.context is not self)
         return any(has_time_left(service.exit_waits(Stage.STOPPING), self.now) for service in others)
@@ -210,33 +216,20 @@ class ServiceContext:
     def link_up(self) -> bool:
         return self._executive.link_up
 
-    @property
-    def links(self) -> Links | None:
-        return self._executive.links
-
     def reaches(self, nodeid: int) -> bool:
         return self._executive.totem.is_member_or_candidate(nodeid)
-
-    def read_configuration(self, done: Callable[[ConfigResult], None], task: FileTask | None = None) -> None:
-        self._executive.read_configuration(done, task)
-
-    def reconfigure(self, reconfiguration: Reconfiguration) -> None:
-        self._executive.reconfigure(reconfiguration)
-
-    def use_definitions(self, cluster: Cluster) -> None:
-        self._executive.use_definitions(cluster)
 
     def reopen_logs(self, client: int, done: bytes, failed: bytes) -> None:
         self._executive.emit(ReopenLogs(client, done, failed))
 
     def multicast(self, parts: Sequence[Buffer], *, safe: bool = False) -> bool:
-        return self._executive.multicast(parts, safe=safe)
+        return self._executive.outgoing.multicast(parts, safe=safe)
 
     def multicast_tentatively(self, parts: Sequence[bytes]) -> bool:
-        return self._executive.multicast(parts, safe=False, tentative=True)
+        return self._executive.outgoing.multicast(parts, safe=False, tentative=True)
 
     def cancel_multicast(self, parts: Sequence[bytes]) -> bool:
-        return self._executive.cancel_multicast(parts)
+        return self._executive.outgoing.cancel(parts)
 
     @property
     def delivery_mark(self) -> int:
@@ -251,7 +244,7 @@ class ServiceContext:
 
     def respond(self, client: int, message: bytes) -> None:
         if message[_ERROR_AT] == _NO_RESOURCES:
-            self._executive.reached_limit(client)
+            self._executive.connections.log_reached_limit(client, self._executive.now)
         self._executive.respond(client, message)
 
     def respond_with(self, client: int, head: bytes, payload: Buffer) -> None:
@@ -264,28 +257,17 @@ class ServiceContext:
         self._executive.emit(Event(client, parts))
 
     def pace_sync(self) -> None:
-        self._executive.pace_sync()
+        self._executive.sync.is_paced = True
 
     def event_to_all(self, clients: Sequence[int], *parts: Buffer) -> None:
         if clients:
             self._executive.emit_event(Events(tuple(clients), parts))
-
-    @property
-    def batches(self) -> Batches:
-        return self._executive.batches
 
     def close(self, client: int, reason: str) -> None:
         self._executive.emit(CloseClient(client, reason))
 
     def log(self, priority: int, text: str) -> None:
         self._executive.emit(Log(self._subsystem, priority, text))
-
-    def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm:
-        return self._executive.call_later(delay, callback)
-
-    @property
-    def slices(self) -> Slices:
-        return self._executive.slices
 
     def report_nodes_off(self, nodes: Set[int]) -> None:
         for service in self._executive.services.values():
@@ -295,11 +277,8 @@ class ServiceContext:
         for service in self._executive.services.values():
             service.on_device_voted(votes)
 
-    def decide_quorum(self, quorate: bool) -> None:
-        self._executive.decide_quorum(quorate)
-
     def want_token(self) -> None:
-        self._executive.call_when_token_passed()
+        self._executive.totem.call_when_token_passed()
 
     def expect_request(self) -> None:
         self._executive.expected_requests += 1
@@ -312,9 +291,6 @@ class ServiceContext:
 
     def store_expected_votes(self, votes: int) -> None:
         self._executive.emit(StoreExpectedVotes(votes))
-
-    def write_journal(self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]) -> None:
-        self._executive.write_journal(next_step, done)
 
     @property
     def awaited_nodes(self) -> frozenset[int]:
@@ -331,15 +307,3 @@ class ServiceContext:
 
     def shut_down(self, reason: str, exit_code: int, *, leave: bool) -> None:
         self._executive.emit(Shutdown(reason, exit_code, leave))
-
-    def queued_bytes(self, client: int) -> int:
-        return self._executive.buffers.queued_bytes(client)
-
-    def open_buffer(self, client: int, path: str, size: int) -> None:
-        self._executive.buffers.open_buffer(client, path, size)
-
-    def read_buffer(self, client: int, cookie: int, offset: int, size: int) -> bytes:
-        return self._executive.buffers.read_buffer(client, cookie, offset, size)
-
-    def release_buffer(self, client: int, cookie: int) -> None:
-        self._executive.buffers.release_buffer(client, cookie)

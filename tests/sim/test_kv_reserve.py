@@ -5,13 +5,14 @@ from unittest.mock import patch
 
 import pytest
 
-from aisexec.node.executive import Executive
+from aisexec.node.connections import Connections
 from aisexec.services.data.kv.catch_up import CatchUp
 from aisexec.services.data.kv.engine import WRITE_LIMITS
 from aisexec.services.data.kv.messages import Function
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import pack_call
 from aisexec_tools.sim.cluster.clients import PROGRAMS
+from aisexec_tools.sim.cluster.settling import is_synchronised
 from tests.harness.shared.sim.kv_servers import Servers, StoreClient
 from tests.harness.shared.sim.nodes import store_of
 
@@ -35,7 +36,7 @@ def cluster(monkeypatch):
 
 
 def connect(cluster, nodeid, is_application=False):
-    with patch.object(Executive, "is_application", return_value=is_application):
+    with patch.object(Connections, "is_application", return_value=is_application):
         return cluster.admit(cluster.nodes[nodeid], next(NUMBERS), kv.SERVICE_NAME, StoreClient)
 
 
@@ -52,7 +53,7 @@ def succeeds(client, request):
 
 def common_contents(cluster):
     def serves(nodeid):
-        return cluster.nodes[nodeid].is_synchronised((1, 2, 3)) and store_of(cluster, nodeid).is_complete
+        return is_synchronised(cluster.nodes[nodeid], (1, 2, 3)) and store_of(cluster, nodeid).is_complete
 
     assert cluster.wait(lambda: all(map(serves, cluster.nodes)), 30)
     stores = [store_of(cluster, nodeid).replica.store for nodeid in cluster.nodes]

@@ -9,6 +9,7 @@ from typing import Protocol
 from aisexec.config.types.options import Reconfiguration
 from aisexec.node.effects import Event
 from aisexec.node.executive import Executive, ExecutiveOptions
+from aisexec.node.intake import Intake
 from aisexec.services.base.exit import ExitWait, Reason, Stage
 from aisexec.services.base.links import Links
 from aisexec.services.base.service import Client, Service
@@ -145,6 +146,8 @@ class WatchedExecutive(Executive):
         """The last quorum state that was recorded in that ring."""
         self.multicasts.watch = self.dispatch.watch = self._delivered
         self.dispatch.asked = node.clients.taken
+        self.intake.take_joined = self._take_joined  # type: ignore[method-assign]
+        self.intake.take_checked = self._take_checked  # type: ignore[method-assign]
         self.admission.watch = self._admitted
         self._submit, self._take_back = self.totem.submit, self.totem.cancel
         self.totem.submit = self._watched_submit  # type: ignore[method-assign]
@@ -160,45 +163,38 @@ class WatchedExecutive(Executive):
         if isinstance(notices, Notices) and {"kv", "msg"}.intersection(node.world.services):
             notices.check = partial(self._check_notices, notices)  # type: ignore[method-assign]
         if isinstance(ledger := self.services.get(Ledger.id), Ledger):
-            watch_fences(ledger, self.record_shutdown)
-            watch_invariants(ledger, self._record_broken)
+            watch_fences(ledger, partial(self.record_sample, SHUTDOWNS))
+            watch_invariants(ledger, partial(self.record_sample, BROKEN))
 
-    def record_shutdown(self, content: object) -> None:
-        """Record an observation of `aisexec_tools.sim.cluster.shutdowns`."""
+    def record_sample(self, service: str, content: object) -> None:
+        """Record an observation directly, so that the daemon's turns stay as they are."""
         node, world = self.node, self.node.world
-        world.record(Snapshot(world.now, node.incarnation, SHUTDOWNS, "sample", self._installed, content))
+        world.record(Snapshot(world.now, node.incarnation, service, "sample", self._installed, content))
 
     def check_invariants(self) -> None:
         """Record the invariants that AMF's table or inventory breaks, if there are any."""
         if self._failover is not None and (broken := broken_invariants(self._failover)):
-            self._record_broken(broken)
-
-    def _record_broken(self, broken: tuple[str, ...]) -> None:
-        node, world = self.node, self.node.world
-        world.record(Snapshot(world.now, node.incarnation, BROKEN, "sample", self._installed, broken))
+            self.record_sample(BROKEN, broken)
 
     def _check_notices(self, notices: Notices) -> None:
         """Record the levels at each check, because they can change between two checks unnoticed."""
         Notices.check(notices)
         if notices.has_replicas:
-            node, world, content = self.node, self.node.world, levels(notices, self.services)
-            world.record(Snapshot(world.now, node.incarnation, NOTICES, "sample", self._installed, content))
+            self.record_sample(NOTICES, levels(notices, self.services))
 
     def _sample(self, service: str, incarnation: Incarnation) -> None:
-        """Record a service's sample directly, so that the daemon's turns stay as they are."""
         node, world, sample = self.node, self.node.world, SERVICES[service].sample
         if sample is None or not node.up or node.incarnation != incarnation:
             return
         for engine in self.services.values() if self.ready and not node.paused else ():
             if engine.socket == service:
-                content = sample(engine)
-                world.record(Snapshot(world.now, incarnation, service, "sample", self._installed, content))
+                self.record_sample(service, sample(engine))
                 if engine is self._failover and world.now % INVARIANTS_INTERVAL < SAMPLE_INTERVAL:
                     self.check_invariants()
         world.later(SAMPLE_INTERVAL, partial(self._sample, service, incarnation))
 
-    def take_joined(self, client: Client, engine: Service, messages: list[bytes], first: int) -> int:
-        taken = super().take_joined(client, engine, messages, first)
+    def _take_joined(self, client: Client, engine: Service, messages: list[bytes], first: int) -> int:
+        taken = Intake.take_joined(self.intake, client, engine, messages, first)
         for message in messages[first : first + taken]:
             self.node.clients.taken(message)
         return taken
@@ -228,9 +224,9 @@ class WatchedExecutive(Executive):
             world.record(Submitted(world.now, node.incarnation, number, safe, self.sync.running))
             node.clients.taken(request)
 
-    def client_request(self, client_id: int, message: bytes, now: float) -> None:
+    def _take_checked(self, client: Client, engine: Service, message: bytes) -> None:
         self.node.clients.taken(message)
-        super().client_request(client_id, message, now)
+        Intake.take_checked(self.intake, client, engine, message)
 
     def _delivered(self, nodeid: int, message: bytes) -> None:
         node, world = self.node, self.node.world
@@ -281,7 +277,7 @@ class WatchedExecutive(Executive):
     def configuration(self, change: Configuration) -> None:
         world, incarnation = self.node.world, self.node.incarnation
         # record these as sent in the old ring, as the base class is about to send them
-        self._behind_barrier.submit()
+        self.outgoing.submit_held()
         if change.transitional:
             world.record(Transitional(world.now, incarnation, change.ring_id, change.members))
         else:
