@@ -1,4 +1,7 @@
-"""Upgrades two servers that replicate MariaDB from the previous release's package, under a writer."""
+"""Upgrades two servers that replicate MariaDB from the previous release's package, under a writer.
+
+A service and the workers of a queue run beside the database.
+"""
 
 import re
 
@@ -11,6 +14,42 @@ from tests.drop_in.year.servers import PAIR, TIMEOUT
 from tests.harness.released import PREVIOUS
 
 pytestmark = pytest.mark.timeout(1800)
+
+SERVICE = "service clock {\n    run = /bin/sleep infinity\n}\n"
+
+SHOP = """\
+import itertools, os, time, libais
+
+with libais.connect() as cluster:
+    queue = cluster.queue("jobs", durable=True)
+    for number in itertools.takewhile(lambda _: not os.path.exists("/root/stop"), itertools.count()):
+        queue.put(b"%d" % number)
+        print(number, flush=True)
+        time.sleep(0.2)
+"""
+
+WORKER = """\
+import libais
+
+with libais.connect() as cluster:
+    for job in cluster.queue("jobs", durable=True):
+        print(int(job.data), flush=True)
+        job.ack()
+"""
+
+
+def start(machine, name, program):
+    """Run a program with the package's library, as a unit that is not restarted."""
+    machine.path(f"/root/{name}.py").write_text(program)
+    machine.run(f"systemd-run --unit {name} -p StandardOutput=file:/root/{name}.log python3 /root/{name}.py")
+
+
+def numbers_of(machine, name):
+    return set(machine.path(f"/root/{name}.log").read_text().split())
+
+
+def clocks(servers):
+    return [servers[name].call("pgrep -x -f '/bin/sleep infinity'")[1] for name in PAIR]
 
 
 def with_mysqld_safe(text):
@@ -33,6 +72,14 @@ def test_upgrade_under_a_writer_restarts_no_server_and_loses_no_row(tmp_path):
     previous = released_package(PREVIOUS)
     with Database.running_on(tmp_path, PAIR, package=previous, edit=with_mysqld_safe) as database:
         servers = database.servers
+        servers["alpha"].run(f"printf '{SERVICE}' >>/root/amf.conf; aisctl config apply --yes /root/amf.conf")
+        database.wait(lambda: any(clocks(servers)))
+        database.await_health()
+        clocks_before = clocks(servers)
+        start(servers["alpha"], "shop", SHOP)
+        for name in PAIR:
+            start(servers[name], "worker", WORKER)
+        database.wait(lambda: all(numbers_of(servers[name], "worker") for name in PAIR))
         primary, (replica,) = database.primary(), database.replicas()
         pids = {name: servers[name].run(f"cat {database.pid_file}") for name in PAIR}
         first = max(database.writer.acknowledged())
@@ -50,6 +97,13 @@ def test_upgrade_under_a_writer_restarts_no_server_and_loses_no_row(tmp_path):
         rows = database.writer.acknowledged()
         assert rows >= set(range(first, max(rows))), "a write has failed"
         assert not servers.fenced
+        assert clocks(servers) == clocks_before
+
+        servers["alpha"].run("systemctl is-active shop; touch /root/stop")
+        database.wait(lambda: servers["alpha"].call("systemctl is-active shop")[0])
+        jobs = numbers_of(servers["alpha"], "shop")
+        database.wait(lambda: jobs == set.union(*(numbers_of(servers[name], "worker") for name in PAIR)))
+        database.run_everywhere("systemctl is-active worker; systemctl stop worker")
 
         kill_behind_the_agent(database, replica)
         database.await_status("db: degraded")
