@@ -298,6 +298,23 @@ print(memory('VmRSS'))
     assert int(resident) < 45_000
 
 
+@pytest.mark.needs("locked memory")
+def test_locking_reads_in_mapped_files_but_no_reserve(tmp_path) -> None:
+    (tmp_path / "code").write_bytes(bytes(20 << 20))
+    done = run(
+        REPORT
+        + f"""
+import mmap
+reserve = mmap.mmap(-1, 80 << 20, flags=mmap.MAP_PRIVATE)
+code = mmap.mmap(os.open({str(tmp_path / "code")!r}, os.O_RDONLY), 0, prot=mmap.PROT_READ)
+before = memory('VmRSS')
+realtime.lock_memory(log)
+print(memory('VmRSS') - before)
+"""
+    )
+    assert 19_000 < int(done.stdout) < 60_000, done
+
+
 @pytest.mark.needs("namespaces")
 def test_root_of_a_user_namespace_does_not_lock_memory_under_a_limit() -> None:
     hard = resource.getrlimit(resource.RLIMIT_MEMLOCK)[1]
