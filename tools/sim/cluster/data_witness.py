@@ -47,7 +47,7 @@ class Witness:
     def __init__(self, server: Database) -> None:
         self._server = server
         self.copies: set[Row] = set()
-        """The rows that the server has ever received from another, unless it had diverged from them."""
+        """The rows that the server has ever received from another."""
         self.promoted_at = -inf
         self.is_sound = True
         """False from a failed action of the agent until the next promotion."""

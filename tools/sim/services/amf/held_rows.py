@@ -1,7 +1,7 @@
 """Checks that no promotion gives up an acknowledged row that could have been kept, unless an operator agrees.
 
 The only rows that may be lost are those that no replica had received, within the limit for staleness, of a
-primary that was lost or had failed. A row in a relay log counts as received, unless that replica has
+primary that was lost or had failed. A row in a relay log counts as received, even if that replica has
 diverged. Redis does not wait for a replica, so its row counts only if that replica could have been promoted.
 """
 
