@@ -30,6 +30,24 @@ def test_diverged_replica_blocks_nothing(tmp_path, event):
         assert database.primary() == sound
 
 
+def test_failover_waits_for_rows_that_only_a_diverged_replica_has(tmp_path):
+    """The cluster does not stop the IO thread in maintenance, so that replica keeps acknowledging."""
+    with Database.running_on(tmp_path, (*PAIR, SPARE)) as database:
+        primary, (sound, diverged) = database.primary(), database.replicas()
+        database.order("maintenance on --service db")
+        database.sql(diverged, "flush privileges")
+        database.await_writes()
+        database.block_port(sound)
+        database.await_writes(3)
+        database.cut_power(primary)
+        database.wait(lambda: database.aisctl("maintenance off --service db")[0] == 0)
+        database.await_status(f"{diverged} has writes that the current ones lack")
+        database.servers.switch_on(primary)
+        database.await_writes(1)
+        assert database.primary() == primary
+        database.assert_no_row_is_lost("the primary's return")
+
+
 class TestPair(SharedCluster):
     database_class = DatabaseWithReplicaAccounts
     nodes = PAIR

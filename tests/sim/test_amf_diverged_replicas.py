@@ -65,15 +65,57 @@ def test_crashed_primary_returns_beside_its_diverged_replica(seconds):
         assert not cluster.lost_rows()
 
 
-@pytest.mark.parametrize("end", ["crash node1 db", "power-off node1"])
 @pytest.mark.usefixtures("keeps_receiving")
-def test_primary_that_restarts_is_awaited_for_writes_that_only_a_diverged_replica_has(end):
+def test_primary_that_restarts_is_awaited_for_writes_that_only_a_diverged_replica_has():
     with databases(3) as cluster:
         diverge(cluster, "node2", 5)
         cluster["node3"].link = Link.SILENT
-        cluster.play("run 1", "slow node1 start 3", end)
-        assert cluster.wait_for_primary(30) == ("node1" if "crash" in end else "node3")
-        assert "crash" not in end or not cluster.lost_rows()
+        cluster.play("run 1", "slow node1 start 3", "crash node1 db")
+        assert cluster.wait_for_primary(30) == "node1"
+        assert not cluster.lost_rows()
+
+
+@pytest.mark.tier("all", after=1)
+@pytest.mark.parametrize("in_maintenance", [False, True], ids=["at once", "in maintenance"])
+@pytest.mark.parametrize("own_writes", [1, 300])
+@pytest.mark.parametrize("is_forced", [False, True], ids=["primary returns", "forced"])
+def test_failover_waits_for_writes_that_only_a_diverged_replica_has(is_forced, own_writes, in_maintenance):
+    with databases(3) as cluster:
+        if in_maintenance:
+            cluster.play("aisctl maintenance on --service db")
+        for _ in range(own_writes):
+            cluster["node2"].write_as_root()
+        cluster["node1"].write(2)
+        cluster.run(10 * in_maintenance)
+        cluster["node3"].link = Link.SILENT
+        cluster["node1"].write(3)
+        cluster.play("power-off node1")
+        if in_maintenance:
+            cluster.play("run 15", "aisctl maintenance off --service db")
+        assert cluster.wait_for_primary(30) is None
+        assert len(cluster.lost_rows("node3")) == 3
+        assert "node2 has writes that the current ones lack" in cluster.health().reason
+        steps = promotions(cluster)
+        assert list(steps) == ["node3", "node2"]
+        assert steps["node3"].purpose == "to give up 3 or more transactions"
+        cluster["node3"].link = Link.UP
+        cluster.play(" ".join(steps["node3"].argv) if is_forced else "power-on node1")
+        assert cluster.wait_for_primary() == ("node3" if is_forced else "node1")
+        assert is_forced or not cluster.lost_rows()
+
+
+@pytest.mark.tier("all")
+def test_relay_log_that_a_forced_promotion_has_given_up_blocks_no_move():
+    with databases(3) as cluster:
+        cluster["node2"].conflict = "Duplicate entry"
+        cluster["node3"].link = Link.SILENT
+        cluster["node1"].write(2)
+        cluster.play("power-off node1", "run 20")
+        cluster["node2"].conflict, cluster["node3"].link = "", Link.UP
+        cluster.play("aisctl service promote db node2 --accept-data-loss")
+        cluster["node2"].write(5)
+        assert cluster.aisctl("service move db node3").status == 0
+        assert cluster.primary == "node3"
 
 
 def test_diverged_replica_stops_acknowledging_beside_a_sound_one():

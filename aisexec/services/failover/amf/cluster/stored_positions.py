@@ -6,7 +6,6 @@ from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.cluster.position_reports import PositionReports
 from aisexec.services.failover.amf.messages import RestoreAttribute
 from aisexec.services.failover.amf.positions import MARIADB, Order
-from aisexec.services.failover.amf.positions.mariadb import has_diverged
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.attributes import AttributeKey
@@ -75,9 +74,7 @@ class StoredPositions:
         del self._asked_at[key]
         self._stored_for[key] = received
         at_least = received
-        if last is not None and has_diverged(last.applied, state.applied):
-            at_least = last.applied  # it cannot apply the rest
-        elif compare(received, state.applied) is Order.AHEAD:
+        if compare(received, state.applied) is Order.AHEAD:
             # The promotion of this primary has given up what it lacks, such as the last writes of a lost one.
             at_least = state.applied
         self._set(key, StalePosition(at_least, state.applied).text)

@@ -17,6 +17,7 @@ from aisexec.services.failover.amf.health.service_facts import (
 from aisexec.services.failover.amf.health.targets import remedy, restore_last_primary
 from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.positions import MARIADB, REDIS, Order, ServerState, mariadb
+from aisexec.services.failover.amf.positions.mariadb import relay_log_of
 from aisexec.services.failover.amf.table.elections import Cause, Election, elect, runs
 from aisexec.services.failover.amf.table.failures import start_failure
 from aisexec.services.failover.amf.table.fitness import has_lost_link
@@ -362,7 +363,7 @@ def _primarys_positions(service: ServiceFacts, states: dict[int, ServerState]) -
     sound = [state.received for state in of_current if state and not state.error]
     failed = [state.received for state in of_current if state and state.error]
     running = [state.received for unit in service.active if (state := reported(table, unit))]
-    of_all = [state.received for state in states.values()]
+    of_all = [one for state in states.values() for one in (state.received, relay_log_of(state.received))]
     stored = [bounds.at_most for unit in service.units if (bounds := stale_position(table, unit))]
 
     def contradicts(position: str, other: str) -> bool:

@@ -66,8 +66,6 @@ def replica_cause(table: Table, unit: Unit) -> Cause:
         return _unknown_position(table, unit) if uses_positions(table, group) else NO_CAUSE
     if has_diverged(table, unit):
         text = f"its replica has diverged: it has writes that the primary on {primary.label} lacks"
-        if state.is_following and not state.is_applying:
-            text += ", and still acknowledges writes that it cannot apply"
         return Cause(text, _fix(unit, REBUILD))
     has_work = state.is_following or state.applied != state.received
     if not is_redis(unit) and has_work and not state.is_applying:

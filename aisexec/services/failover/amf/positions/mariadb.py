@@ -183,6 +183,11 @@ def has_other_writer(position: str, other: str) -> bool:
     return any(gtid[:2] not in writers for gtid in own.applied)
 
 
+def relay_log_of(position: str) -> str:
+    """Return the part of a position that is not applied. It has none of a diverged replica's own writes."""
+    return position.partition("+")[2]
+
+
 def without_repetitions(position: str) -> str:
     """Return a position that lists each GTID once, so that all of its domains count."""
     return "+".join(",".join(dict.fromkeys(part.split(","))) for part in position.split("+"))
@@ -337,7 +342,7 @@ def parse(output: str) -> ServerState:
         raise ValueError("the server's answer is incomplete or too long") from None
     status = next((row for row in rows if len(row) > GTID_IO_POS), [""] * (GTID_IO_POS + 1))
     is_writable = read_only in ("0", "OFF")
-    is_applying = status[SLAVE_SQL_RUNNING] == "Yes"
+    link = link_of(status)
 
     # The binary log lacks what a replica has filtered out, and what it has got from a backup.
     applied = _gtids(logged, replicated)
@@ -345,14 +350,16 @@ def parse(output: str) -> ServerState:
     # An empty binary log says nothing: a server that was just restored has all its data in `gtid_slave_pos`.
     unlogged = highest.keys() - _highest(_gtids(logged)).keys() if logged else set()
     applied = tuple(sorted([*applied, *(gtid for gtid in applied if gtid.domain in unlogged)]))
-    unapplied = [gtid for gtid in _gtids(status[GTID_IO_POS]) if gtid.number > highest.get(gtid.domain, 0)]
+    unapplied = [gtid for gtid in _gtids(status[GTID_IO_POS]) if not _Position(applied, ()).lists(gtid)]
     # A promotion can leave a relay log behind, which the server will never apply.
-    if is_writable and not is_applying:
+    if is_writable and not link.is_applying:
         unapplied = []
+    elif not (link.is_applying or link.error):  # otherwise a replica's own writes may have taken the numbers
+        unapplied = [gtid for gtid in unapplied if gtid.number > highest.get(gtid.domain, 0)]
     received = _text(applied) + (f"+{_text(unapplied)}" if unapplied else "")
     if len(received) > POSITION_MAX:
         raise ValueError(f"the server's list of GTIDs has more than {POSITION_MAX} characters")
-    return link_of(status)._replace(
+    return link._replace(
         received=received,
         applied=_text(applied),
         run=detail(started),

@@ -4,8 +4,8 @@ MariaDB's primary is the current replica that has received the most. A semi-sync
 write once any one replica has received it, and a restart discards what that replica has not applied. So the
 choice waits while a write may be on a server that it cannot use.
 
-A replica that has diverged keeps receiving, but can apply nothing, so it neither wins nor blocks the choice.
-It still acknowledges writes, so a last primary that is restarting is awaited if the others lack those.
+A replica that has diverged can apply nothing, so it never wins, and its own writes block nothing. It
+acknowledges writes until the cluster stops its IO thread, so its relay log counts like any other.
 
 Only current replicas are chosen, so the election does not affect the rules of the record, or their model.
 
@@ -27,7 +27,7 @@ from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.services.failover.amf.positions import MARIADB, REDIS, Order
-from aisexec.services.failover.amf.positions.mariadb import has_diverged
+from aisexec.services.failover.amf.positions.mariadb import has_diverged, relay_log_of
 from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX, AttributeKey, parse_score
 from aisexec.services.failover.amf.table.failures import is_exhausted, start_failure
 from aisexec.services.failover.amf.table.fitness import Choice
@@ -41,7 +41,6 @@ from aisexec.services.failover.amf.table.positions import (
     final,
     has_followed,
     has_reported_final,
-    is_outrun,
     is_redis,
     reported,
     stale_position,
@@ -120,6 +119,10 @@ class _Electorate:
         self._compared = [unit for unit in self._current if unit.number in self._states]
         self._last_position = last_position(table, group)
         self._ignores_diverged = table.protocol_level >= LEVEL_2_1_0
+        for unit in self._compared:
+            if self._ignores_diverged and unit.nodeid == self._record.primary:
+                state = self._states[unit.number]  # its promotion has given up any relay log
+                self._states[unit.number] = state._replace(received=state.applied)
         # The primary may have ended before it could make these stale.
         diverged = [unit for unit in self._compared if self._ignores_diverged and self._has_diverged(unit)]
         if diverged != self._compared:
@@ -144,10 +147,8 @@ class _Electorate:
             return _wait(Cause.DIVERGED, self._compared)
         stale = (unit for unit in self._units if unit not in self._current)
         if ahead := [unit for unit in stale if self._is_ahead(unit, best)]:
-            return _wait(Cause.STALE_AHEAD, ahead)
-        returning = [unit for unit in self._current if unit not in self._compared and self._is_starting(unit)]
-        if returning and self._ignores_diverged and is_outrun(self._table, best[0]):
-            return _wait(Cause.STARTING, returning)  # the last primary has what a diverged one acknowledged
+            returning = [unit for unit in self._current if self._is_starting(unit)]
+            return _wait(Cause.STARTING, returning) if returning else _wait(Cause.STALE_AHEAD, ahead)
         if usable := [unit for unit in best if self._is_usable(unit)]:
             return Election(_ranks({unit.number: self._merit(unit, usable) for unit in usable}))
         return _wait(Cause.STARTING if any(map(self._is_coming, best)) else Cause.UNUSABLE, best)
@@ -231,17 +232,18 @@ class _Electorate:
 
     def _is_ahead(self, stale: Unit, best: list[Unit]) -> bool:
         """Return True if a stale replica has, or may alone have acknowledged, a write that `best` lack."""
+        # A crash takes from the last primary only the writes that it has not acknowledged.
+        has_last_primary = any(unit.nodeid == self._record.primary for unit in self._compared)
         if state := self._states.get(stale.number):
             bounds = [state.received]
         elif stored := stale_position(self._table, stale):
-            # A crash takes from the last primary only the writes that it has not acknowledged.
-            has_last_primary = any(unit.nodeid == self._record.primary for unit in self._compared)
             bounds = [stored.at_least] if has_last_primary else [stored.at_least, stored.at_most]
         else:
             return False
         own = self._states[best[0].number].received
         if self._ignores_diverged and has_diverged(bounds[0], own):
-            return False
+            acknowledged = relay_log_of(bounds[0]), *bounds[1:]
+            return not has_last_primary and any(MARIADB.distance(own, bound) for bound in acknowledged)
         return any(self._compare(bound, own) is Order.AHEAD for bound in bounds)
 
     def _is_target(self, unit: Unit) -> bool:

@@ -11,7 +11,6 @@ service's record, so they follow its data as the record does. cluster/stored_pos
 
 The lower bound of a stale position is no more than the primary has, so that the unacknowledged writes of a
 lost primary block nothing. The upper bound applies only while the last primary cannot be compared.
-Neither applies if the lower bound shows that the replica has diverged.
 """
 
 from __future__ import annotations
@@ -23,6 +22,7 @@ from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.failover.amf.messages import PositionReport
 from aisexec.services.failover.amf.positions import MARIADB, REDIS, ServerState, database_of, queried_database
+from aisexec.services.failover.amf.positions.mariadb import relay_log_of
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.promotions import possible_primaries, promotions
 from aisexec.services.failover.amf.table.replica_record import RECORD_PREFIX
@@ -100,8 +100,8 @@ def is_outrun(table: Table, unit: Unit) -> bool:
     """
     own = reported(table, unit)
     others = (reported(table, table.cluster.units[one]) for one in table.cluster.groups[unit.group].units)
-    stuck = (other for other in others if other and not other.is_applying and other.applied != other.received)
-    return own is not None and any(MARIADB.distance(own.received, other.received) for other in stuck)
+    stuck = (relay_log_of(other.received) for other in others if other and not other.is_applying)
+    return own is not None and any(MARIADB.distance(own.received, position) for position in stuck)
 
 
 def on_report(table: Table, report: PositionReport, sender: int) -> None:
