@@ -66,6 +66,21 @@ def test_valkey(tmp_path):
         assert_blocked_replica_gets_no_move(database)
 
 
+def test_mysql_shutdown_loses_no_row(tmp_path):
+    with MySql.running_on(tmp_path, PAIR, edit=with_mysql) as database:
+        database.lose_primary("shut_down")
+        database.settle()
+        primary, (replica,) = database.primary(), database.replicas()
+        database.block_port(replica)
+        database.await_writes()
+        database.shut_down(primary)
+        database.await_status(f"{primary} may have newer data")
+        database.servers.switch_on(primary)
+        database.await_writes()
+        assert database.primary() == primary
+        database.assert_no_row_is_lost("the primary's return")
+
+
 def test_mysql(tmp_path):
     with MySql.running_on(tmp_path, PAIR, edit=with_mysql) as database:
         assert "out of date" not in assert_blocked_replica_gets_no_move(database)

@@ -1,4 +1,4 @@
-"""The agent valkey is treated as redis. The positions of mysql only degrade a service and refuse a move."""
+"""The agent valkey is treated as redis. The positions of mysql protect planned work, but no failover."""
 
 from contextlib import contextmanager
 
@@ -36,6 +36,9 @@ class BinaryLog:
         self.blocked_at = None
         """Since when the replicas receive nothing."""
         self.error = ""
+        self.delay = 0.0
+        """The seconds after which the replicas receive a write."""
+        self._primary, self._demoted_at = "node1", None
         for node in cluster.world.agents:
             self._attach(node)
 
@@ -49,10 +52,15 @@ class BinaryLog:
         kernel.find_program = lambda process: answer if process.input == mysql.QUERY else usual(process)
 
     def _output(self, name):
-        primary = next(iter(active(self._cluster)), "node1")
+        now = self._cluster.now
+        if actives := active(self._cluster):
+            self._primary, self._demoted_at = actives[0], None
+        else:
+            self._demoted_at = self._demoted_at or now
+        primary, end = self._primary, self._demoted_at or now
         if name == primary:
-            return f"settings\t0\t{name[-1]}\nlog.000001\t{int(1000 * self._cluster.now)}\t\t\n"
-        offset = int(1000 * (self.blocked_at or self._cluster.now))
+            return f"settings\t{not actives:d}\t{name[-1]}\nlog.000001\t{int(1000 * end)}\t\t\n"
+        offset = int(1000 * min(self.blocked_at or now - self.delay, end))
         columns = {
             mariadb.MASTER_HOST: primary,
             mysql.MASTER_SERVER_ID: primary[-1],
@@ -124,6 +132,28 @@ def test_mysql_replica_that_receives_nothing_gets_no_move_but_a_failover():
         assert (active(cluster), cluster.current()) == (["node1"], ["node1", "node2"])
         cluster.play("power-off node1")
         assert cluster.wait(lambda: active(cluster) == ["node2"], 15)
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("delay", [0, 3])
+def test_mysql_shutdown_waits_until_the_replica_has_the_last_writes(delay):
+    with with_mysql() as (cluster, log):
+        log.delay, began = delay, cluster.now
+        cluster.play("shut-down node1")
+        assert cluster.wait(lambda: active(cluster) == ["node2"], 10)
+        assert cluster.now >= began + delay
+
+
+@pytest.mark.tier("all")
+def test_mysql_shutdown_does_not_promote_a_replica_that_lacks_writes():
+    with with_mysql() as (cluster, log):
+        log.blocked_at = cluster.now
+        cluster.play("run 1", "shut-down node1")
+        assert not cluster.wait(lambda: active(cluster) == ["node2"], 20)
+        assert "node1 may have newer data" in cluster.health().reason
+        log.blocked_at = None
+        cluster.play("power-on node1")
+        assert cluster.wait(lambda: active(cluster) == ["node1"])
 
 
 def test_unknown_mysql_position_only_warns():

@@ -44,15 +44,17 @@ def parse(output: str) -> ServerState:
     if settings is None:
         raise ValueError("the server's answer is incomplete or too long")
     _, read_only, server = settings
-    if read_only in ("0", "OFF"):
+    is_writable = read_only in ("0", "OFF")
+    status = next((row for row in rows if len(row) > MASTER_SERVER_ID), [""] * (MASTER_SERVER_ID + 1))
+    link = mariadb.link_of(status)
+    if is_writable or not (link.is_following or link.is_applying):  # a demoted primary runs neither thread
         log = next((row for row in rows if len(row) in (4, 5)), None)  # MySQL has the fifth column
         if log is None:
             raise ValueError("the server has no binary log")
         position = _position(server, *log[:2])
-        return ServerState(received=position, applied=position, is_writable=True)
-    status = next((row for row in rows if len(row) > MASTER_SERVER_ID), [""] * (MASTER_SERVER_ID + 1))
+        return link._replace(received=position, applied=position, is_writable=is_writable)
     source = status[MASTER_SERVER_ID]
-    return mariadb.link_of(status)._replace(
+    return link._replace(
         received=_position(source, status[mariadb.MASTER_LOG_FILE], status[mariadb.READ_MASTER_LOG_POS]),
         applied=_position(source, status[mariadb.RELAY_MASTER_LOG_FILE], status[mariadb.EXEC_MASTER_LOG_POS]),
     )

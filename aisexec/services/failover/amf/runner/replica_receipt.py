@@ -28,8 +28,14 @@ from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.replica.poller import ANSWER_TIME
 from aisexec.services.failover.amf.runner.stop_causes import is_stop_planned
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+from aisexec.services.failover.amf.table.fitness import is_sound_node
 from aisexec.services.failover.amf.table.last_position import includes
-from aisexec.services.failover.amf.table.positions import report_of, reported, uses_positions
+from aisexec.services.failover.amf.table.positions import (
+    report_of,
+    reported,
+    reports_positions,
+    uses_positions,
+)
 from aisexec.services.failover.amf.table.records import NONE, STOP_ANNOUNCED
 from aisexec.totem.types import LOG_WARNING
 
@@ -70,6 +76,8 @@ class Receipt:
         """Publish the position, with the nodes that are known to have received it so far."""
         unit = self._unit
         table = unit.env.host.table
+        if not uses_positions(table, unit.group):
+            return
         receivers = []
         for other in (table.cluster.units[number] for number in unit.group.units):
             state = reported(table, other)
@@ -94,7 +102,9 @@ class Receipt:
         if is_urgent or self._replica.name in unit.env.faults:
             return False
         is_recorded = host.table.replica_record(unit.group).primary == unit.config.nodeid
-        return uses_positions(host.table, unit.group) and is_recorded
+        # The positions of mysql delay no failover, such as the move after a failed link.
+        may_delay = uses_positions(host.table, unit.group) or is_sound_node(host.table, unit.config)
+        return reports_positions(host.table, unit.group) and may_delay and is_recorded
 
     @property
     def _may_wait(self) -> bool:
@@ -119,7 +129,7 @@ class Receipt:
         state = poller.state if poller.answer.began_at >= asked_at else None
         if state is not None and not state.is_writable:
             return state.applied
-        if state is not None and unit.records.is_removed:
+        if state is not None and unit.records.is_removed and poller.database:
             # Such a unit gets no pre-demote, in which MariaDB's agent ends the writes.
             unit.agent.last_position.publish(state.applied, None)
         elif self._may_wait:

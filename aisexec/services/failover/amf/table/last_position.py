@@ -25,7 +25,7 @@ from typing import Final
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.exit_limits import RECEIPT_WAIT_MAX
 from aisexec.services.base.messages import LEVEL_2_1_0
-from aisexec.services.failover.amf.positions import Order, database_of
+from aisexec.services.failover.amf.positions import Order, queried_database
 from aisexec.services.failover.amf.positions.mariadb import without_repetitions
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.fitness import Choice
@@ -35,6 +35,7 @@ from aisexec.services.failover.amf.table.positions import (
     has_reported_final,
     is_redis,
     reported,
+    reports_positions,
     uses_positions,
 )
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, QUIESCED, STANDBY
@@ -92,7 +93,7 @@ def unpublished_source(table: Table, group: Group) -> Unit | None:
 def receipt_time(table: Table) -> float:
     """Return the seconds that a demotion may take besides the agent's actions, which members report."""
     groups = (table.cluster.groups[unit.group] for unit in table.ties.replicas)
-    return RECEIPT_WAIT_MAX if any(uses_positions(table, group) for group in groups) else 0.0
+    return RECEIPT_WAIT_MAX if any(reports_positions(table, group) for group in groups) else 0.0
 
 
 def as_agreed(table: Table, position: str) -> str:
@@ -101,8 +102,8 @@ def as_agreed(table: Table, position: str) -> str:
 
 
 def _compare(unit: Unit, position: str, other: str) -> Order:
-    database = database_of(unit.replica) if unit.replica else None
-    assert database is not None, "the caller has tested `uses_positions`"
+    database = queried_database(unit.replica) if unit.replica else None
+    assert database is not None, "the caller has tested `reports_positions`"
     return database.compare(position, other)
 
 

@@ -22,9 +22,9 @@ def test_mysql_positions_compare_only_in_the_logs_of_one_primary(position, other
     assert MYSQL.compare(position, other) is order
 
 
-def test_mysql_replica_without_a_source_does_not_follow():
+def test_demoted_mysql_primary_has_the_position_of_its_own_log():
     state = MYSQL.parse("settings\t1\t2\nbinlog.000003\t342\t\t\nend-of-answer")
-    assert (state.received, state.is_following, state.is_writable) == ("", False, False)
+    assert (state.received, state.is_following, state.is_writable) == ("2:000003:342", False, False)
 
 
 @pytest.mark.parametrize("output", ["", "end-of-answer", "settings\t0\t1\nend-of-answer"])
