@@ -44,12 +44,12 @@ def fill_the_pool(database):
 
 
 def rewrite_the_configuration(database):
-    """The recipe makes the servers refuse, so the administrator edits the file."""
+    """The servers were set up without the recipe's step that makes them refuse."""
+    database.run_everywhere("dpkg-statoverride --remove /etc/redis; chown redis /etc/redis")
     for name in database.nodes:
         database.ask(name, "config set maxmemory 200mb")
-        machine = database.servers[name]
-        assert "Permission denied" in machine.call(f"{database.client} config rewrite")[1]
-        machine.run("echo 'maxmemory 200mb' >>/etc/redis/redis.conf")
+        database.ask(name, "config rewrite")
+        database.servers[name].run("grep -q '^requirepass \"' /etc/redis/redis.conf")
     watch(database, CHECKS, runs)
 
 

@@ -44,6 +44,9 @@ EXIT_REASON: Final = "ocf-exit-reason:"
 FEATURE_SET: Final = "3.16.2"
 """The feature set of Pacemaker 2.1.5, from which agents infer what the crm_* commands support."""
 
+REDIS_PASSWORD_READER: Final = "$HA_SBIN_DIR/redis-password.bash"
+"""The file that lets Redis's agent read a password in quotes. Bash expands the variable."""
+
 METADATA_TIMEOUT: Final = 10.0
 START_TIMEOUT, MONITOR_TIMEOUT, NOTIFY_TIMEOUT, MONITOR_INTERVAL = 60.0, 30.0, 20.0, 10.0
 """The default timeouts and monitor interval in seconds, used if neither amf.conf nor the agent sets them."""
@@ -136,6 +139,7 @@ def base_variables(component: Component, node: str) -> dict[str, str]:
     secrets = secrets_of([component])
     return {
         **({AGENT_SECRETS: "\n".join(secrets)} if secrets else {}),
+        **({"BASH_ENV": REDIS_PASSWORD_READER} if kind in ("redis", "valkey") else {}),
         "OCF_ROOT": OCF_ROOT,
         "OCF_RA_VERSION_MAJOR": "1",
         "OCF_RA_VERSION_MINOR": "1",

@@ -74,8 +74,9 @@ def command(variables: Mapping[str, str]) -> Command:
     agent = f"{OCF_ROOT}/resource.d/{provider}/{variables.get('OCF_RESOURCE_TYPE', 'redis')}"
     names = "config", "client_bin", "rundir", "socket_name"
     paths = (variables.get(f"OCF_RESKEY_{name}", "") for name in names)
-    argv = "/bin/sh", "-c", SCRIPT, "redis-position", agent, *paths
-    return Command(argv, {}, keeps=False, input=QUERY, last_line=END)
+    argv = "/bin/bash", "--norc", "-c", SCRIPT, "redis-position", agent, *paths
+    env = {name: variables[name] for name in ("BASH_ENV", "HA_SBIN_DIR") if name in variables}
+    return Command(argv, env, keeps=False, input=QUERY, last_line=END)
 
 
 def parse(output: str) -> ServerState:

@@ -226,7 +226,8 @@ class Poller:
         self._request = self._dispatcher.register(self._on_result)
         self._hang_timer = self._dispatcher.call_later(self._on_hung, ANSWER_TIME)
         build = database.other_login if self._uses_other_login and database.other_login else database.command
-        command = build(ocf.base_variables(replica, "") | dict(replica.env))._replace(leased=False)
+        variables = ocf.base_variables(replica, "") | dict(self._context.machine.agent_environment)
+        command = build(variables | dict(replica.env))._replace(leased=False)
         self._programs.run(self._request, QUERY_PREFIX + replica.name, command, self._kill_time)
 
     def _end_request(self) -> None:

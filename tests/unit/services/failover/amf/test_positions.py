@@ -8,8 +8,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from aisexec.services.failover.amf.drivers.ocf import REDIS_PASSWORD_READER
 from aisexec.services.failover.amf.positions import MARIADB, REDIS, Order, ServerState, mariadb
 from aisexec.services.failover.amf.positions.types import DETAIL_MAX, order_of
+from aisexec_guard.launch import AGENTS_COMMANDS
 
 OUTPUTS = json.loads(Path(__file__).with_name("position_outputs.json").read_text())
 MIRRORED = {Order.AHEAD: Order.BEHIND, Order.BEHIND: Order.AHEAD}
@@ -299,15 +301,22 @@ def test_redis_refusal_is_named(version, case, problem):
 @pytest.mark.tier("test")
 @pytest.mark.parametrize(
     ("config", "password"),
-    [("# requirepass a\n", "none"), ("requirepass a\n  requirepass $b*\nport 1\n", "$b*")],
+    [
+        ("# requirepass a\n", "none"),
+        ("requirepass a\n  requirepass $b*\nport 1\n", "$b*"),
+        ('requirepass a"b', 'a"b'),
+        (r'requirepass "-a \"%s\\x\xc3\xa41"', '-a "%s\\xä1'),  # as CONFIG REWRITE writes it
+    ],
 )
 def test_redis_client_gets_the_last_password_in_its_environment(tmp_path, config, password):
     client = tmp_path / "client"
-    client.write_text('#!/bin/sh\necho "$* ${REDISCLI_AUTH-none}"')
+    client.write_text('#!/bin/sh\nprintf "%s\\n" "$* ${REDISCLI_AUTH-none}"')
     client.chmod(0o755)
     (tmp_path / "conf").write_text(config)
-    command = REDIS.command({"OCF_RESKEY_config": f"{tmp_path}/conf", "OCF_RESKEY_client_bin": str(client)})
-    output = subprocess.check_output(command.argv, text=True)
+    reader = {"BASH_ENV": REDIS_PASSWORD_READER, "HA_SBIN_DIR": str(AGENTS_COMMANDS)}
+    paths = {"OCF_RESKEY_config": f"{tmp_path}/conf", "OCF_RESKEY_client_bin": str(client)}
+    command = REDIS.command(reader | paths)
+    output = subprocess.check_output(command.argv, env=command.env, text=True)
     assert output == f"-s /var/run/redis/redis.sock {password}\n"
 
 
