@@ -13,6 +13,7 @@ from aisexec_tools.sim.cluster.agents import PROMOTED, notification_of, variable
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import NAMES
 from tests.harness.shared.sim.amf_promotion import DB, events, set_score
+from tests.harness.shared.sim.databases import databases
 from tests.harness.shared.sim.replicated_database import Database
 
 
@@ -140,3 +141,20 @@ def test_failed_notify_action_is_logged_and_stops_nothing(actions, monkeypatch):
     actions.clear()
     cluster.pass_time(3)
     assert status(cluster).state is Health.HEALTHY
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("scope", ["", "--service db", "--node node1"], ids=["none", "service", "node"])
+def test_service_is_not_healthy_before_its_restart_for_an_edit(scope):
+    with databases(2) as cluster:
+        starts = cluster["node1"].starts
+        cluster.play("slow node1 demote 2", *[f"aisctl maintenance on {scope}"] * bool(scope))
+        cluster.world.services["db"][0] += " replication_passwd=changed"
+        cluster.play("aisctl config apply amf.conf", *[f"aisctl maintenance off {scope}"] * bool(scope))
+        while cluster["node1"].starts == starts:
+            health = cluster.health()
+            assert health.state is not Health.HEALTHY
+            assert health.in_transition or cluster["node1"].starts != starts, health.reason
+            cluster.run(0.2)
+        assert cluster.wait(lambda: cluster.primary == "node1")
+        assert cluster.aisctl("status --wait").status == 0

@@ -137,9 +137,8 @@ def _servers(database):
 
 
 def _await_restart(database, servers):
-    """The status is still healthy for a moment before the restart begins."""
-    database.wait(lambda: servers.isdisjoint(_servers(database)))
     database.await_health()
+    assert servers.isdisjoint(_servers(database)), "the status was healthy before the restart"
 
 
 def change_the_password(database):

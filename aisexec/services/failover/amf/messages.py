@@ -478,6 +478,8 @@ class TroubleCause(Enum):
     """The unit has recently failed again and again."""
     NOT_FOLLOWING = auto()
     """The replica may not follow the new primary, because its notify action has not finished."""
+    CHANGE_DUE = auto()
+    """The unit is about to restart or reload a step for a new amf.conf."""
     PROMOTED_BY_HAND = auto()
     """The replica has been promoted during its service's maintenance."""
     ACTIVE_MEMBERS = auto()

@@ -65,7 +65,8 @@ def _at_risk(service: ServiceFacts, unit: Unit) -> Verdict | None:
         return Verdict(Health.DEGRADED, f"On {unit.label}, {NO_VOTE}.", view.repair_vote([unit.nodeid]))
     if trouble := table.troubles.get(unit.number):
         advice = _advice_for_trouble(service, trouble.cause)
-        return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", advice)
+        passes = trouble.cause is TroubleCause.CHANGE_DUE
+        return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", advice, in_transition=passes)
     fitness = table.fitness.get(unit.number, FIT)
     if fitness.reason:
         advice = repair_shortfall(fitness.shortfall, unit.label)

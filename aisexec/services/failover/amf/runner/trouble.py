@@ -10,7 +10,7 @@ import shlex
 from typing import Final
 
 from aisexec.services.failover.amf.drivers.environment import Mode
-from aisexec.services.failover.amf.messages import TroubleCause, TroubleReport
+from aisexec.services.failover.amf.messages import TroubleCause, TroubleReport, WaitReason
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner.inventory import State
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
@@ -57,6 +57,8 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         return TroubleReport(number, reason, has_failed=True, cause=failure_cause)
     if host.unfencing_problem and not unit.running:  # a takeover would fail
         return TroubleReport(number, f"the node is not unfenced: {host.unfencing_problem}", has_failed=True)
+    if is_change_due(unit):
+        return TroubleReport(number, "it is applying a change of amf.conf", cause=TroubleCause.CHANGE_DUE)
     if unit.may_not_follow and unit.running:
         reason = "its replica may not follow the primary: the agent's notify action has not finished"
         return TroubleReport(number, reason, cause=TroubleCause.NOT_FOLLOWING)
@@ -77,6 +79,13 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
     if (unit.config.replica or unit.config.is_sa_aware) and not unit.is_active:
         return TroubleReport(number)  # any trouble would count as an obstacle to this standby's takeover
     return unit.check_warning._replace(unit=number)
+
+
+def is_change_due(unit: LocalUnit) -> bool:
+    """Return True if an active unit has an outdated step, and no maintenance defers the change."""
+    wait = unit.neighbours.waits.get(unit)
+    is_deferred = unit.may_be_run_by_hand or (wait is not None and wait.reason is WaitReason.MAINTENANCE)
+    return unit.has_outdated_step and unit.mode is Mode.RUN and bool(_served(unit)) and not is_deferred
 
 
 def _describe_slow_stop(systemd_unit: str, seconds: float) -> str:
@@ -130,7 +139,7 @@ def interruption_of(unit: LocalUnit) -> str:
             return f"{name} has not passed its check yet: {unit.env.first_check_problem}"
         if component.name not in unit.running or unit.starting is component:
             return f"{name} is not running"
-        if component.promotes and not unit.role.may_write:
+        if component.promotes and (unit.role.is_demoting or not unit.role.may_write):
             return f"{name} is not promoted"
     # When the lease expires, the guard stops everything by itself, and reports that only when it has
     # finished. In mode STOP, components that seem to run may therefore be gone already.

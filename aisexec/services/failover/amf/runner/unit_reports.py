@@ -24,7 +24,7 @@ from aisexec.services.failover.amf.messages import (
 from aisexec.services.failover.amf.names import cut_text, short_name
 from aisexec.services.failover.amf.reports import Current
 from aisexec.services.failover.amf.runner.action_results import without_secrets
-from aisexec.services.failover.amf.runner.trouble import trouble_of
+from aisexec.services.failover.amf.runner.trouble import is_change_due, trouble_of
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.restarts import remote_dependents
@@ -157,7 +157,8 @@ class UnitReporter:
     def report_trouble(self) -> None:
         """Send a `TroubleReport` if the unit's current problem differs from the one in the table.
 
-        A new problem is reported only after it has lasted for TROUBLE_DELAY.
+        A new problem is reported only after it has lasted for TROUBLE_DELAY. A change of amf.conf is reported
+        at once, because a script may ask for the health directly after its command.
         """
         self._state(TroubleReport, self._trouble)
 
@@ -183,7 +184,7 @@ class UnitReporter:
             is_current = has_same_flags and reason == known.reason and report.cause is known.cause
         if is_current or not config.nodeid:
             return None
-        if known or loop_left or self._has_trouble_lasted:
+        if known or loop_left or self._has_trouble_lasted or is_change_due(self._unit):
             return report
         if self._trouble_delay is None or not self._trouble_delay.pending:
             self._trouble_delay = host.context.call_later(TROUBLE_DELAY, self._on_trouble_lasted)

@@ -219,12 +219,9 @@ def may_change(unit: LocalUnit) -> Wait | None:
     # An inherited orphan may be using the unit's other steps, and the unit must not report a stop without it.
     if wait := _for_leftover(unit, unit.inherited_orphans):
         return wait
-    if not unit.env.host.table.maintained:
+    if not (unit.env.host.table.maintained and unit.has_outdated_step):
         return None
-    is_changed = unit.inherited or unit.components != unit.config.components
-    if not is_changed or unit.env.faults or not unit.runs_as_assigned or unit.lacks_dependency:
-        return None
-    if not (unit.inherited or any(step.name in unit.running for step in unit.pending_changes({}).stopped)):
+    if unit.env.faults or not unit.runs_as_assigned or unit.lacks_dependency:
         return None
     dependents = reachable(unit, lambda other: other.dependents)
     return _first(WaitReason.MAINTENANCE, (other for other in dependents if other.is_left_to_owner))
