@@ -275,8 +275,21 @@ def test_advice_does_not_count_the_own_writes_of_a_diverged_replica_that_is_stil
         for _ in range(300):
             cluster["node2"].write_as_root()
         cluster["node1"].write(20)
+        cluster["node3"].link = Link.SILENT
+        cluster["node1"].write(1)
         cluster.play("power-off node1", "run 30")
         assert list(promotions(cluster)) == ["node3", "node2"]
+
+
+@pytest.mark.tier("all")
+def test_own_writes_that_outnumber_the_relay_log_block_nothing():
+    with databases(3) as cluster:
+        for _ in range(300):
+            cluster["node2"].write_as_root()
+        cluster["node1"].write(20)
+        cluster.play("power-off node1")
+        assert cluster.wait_for_primary() == "node3"
+        assert not cluster.lost_rows()
 
 
 @pytest.mark.tier("all")

@@ -47,7 +47,7 @@ class Witness:
     def __init__(self, server: Database) -> None:
         self._server = server
         self.copies: set[Row] = set()
-        """The rows that the server has ever received from another."""
+        """The rows that the server has ever received from another, unless it had diverged from them."""
         self.promoted_at = -inf
         self.is_sound = True
         """False from a failed action of the agent until the next promotion."""
@@ -104,7 +104,7 @@ class Witness:
         for row in [row for row in self._promised if row not in kept]:
             at = self._promised.pop(row)
             holders = tuple(nodeid for nodeid, rows in held.items() if row in rows)
-            was_received = any(row in witness.copies for witness in witnesses)
+            was_received = any(row in one.copies for one in witnesses) or bool({*holders} - {row.nodeid})
             is_overdue, is_final = at <= self._overdue_until, at <= self._final_until
             is_at_hand = any(one._is_candidate and one._server.node.nodeid in holders for one in witnesses)
             losses.append(Loss(row, holders, was_received, is_overdue, is_final, is_at_hand))

@@ -150,6 +150,7 @@ class MariaDb(Database):
     def write_as_root(self, domain: int = 0) -> None:
         """Commit a row in spite of `read_only`, which makes a replica diverge."""
         self._errant.update(self._append(1, domain))
+        self.witness.copies -= {row for row in self.relay_log if self._is_out_of_order(row)}
 
     def _is_out_of_order(self, row: Row) -> bool:
         return any(own.domain == row.domain for own in self._errant)
@@ -245,7 +246,7 @@ class MariaDb(Database):
         if known != len(source.rows) and self._connect(source):
             count = self._transfers.take(self.receive_rate, seconds, len(source.rows) - known)
             self.relay_log += (rows := source.rows[known : known + count])
-            self.witness.copies.update(rows)
+            self.witness.copies.update(row for row in rows if not self._is_out_of_order(row))
 
     def _apply(self, seconds: float) -> None:
         if self.conflict:

@@ -1,8 +1,9 @@
 """Checks that no promotion gives up an acknowledged row that could have been kept, unless an operator agrees.
 
 The only rows that may be lost are those that no replica had received, within the limit for staleness, of a
-primary that was lost or had failed. A row in a relay log counts as received, even if that replica has
-diverged. Redis does not wait for a replica, so its row counts only if that replica could have been promoted.
+primary that was lost or had failed. A row in a relay log counts as received, in a diverged replica until a
+restart discards it. Redis does not wait for a replica, so its row counts only if that replica could have been
+promoted.
 """
 
 from __future__ import annotations
