@@ -4,6 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from aisexec.exit_limits import POSITION_RETRY_TIME
 from aisexec.services.failover.amf.positions import mariadb, mysql
 from aisexec.services.failover.amf.table.positions import reports_positions
 from aisexec_ipc.status.health import Health
@@ -162,8 +163,10 @@ def test_unknown_mysql_position_only_warns():
         cluster.run(5)
         assert cluster.health().state is Health.HEALTHY
         assert "lag is unknown for db" in cluster.text("status")
+        began = cluster.now
         move = cluster.aisctl("service move db node2")
         assert move.status == 0
+        assert cluster.now < began + POSITION_RETRY_TIME
         assert "lag is unknown for db" in move.errors
 
 

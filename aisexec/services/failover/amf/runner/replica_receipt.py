@@ -125,7 +125,8 @@ class Receipt:
         poller.refresh()
         # Unlike `Poller.fresh`, this wait ends when the node has to stop everything.
         yield from self._wait(lambda: poller.answer.began_at < asked_at, asked_at + ANSWER_WAIT_MAX)
-        yield from self._wait(lambda: poller.state is None, asked_at + POSITION_RETRY_TIME)
+        if poller.database:  # with mysql, an account that may not query must not prolong each move
+            yield from self._wait(lambda: poller.state is None, asked_at + POSITION_RETRY_TIME)
         state = poller.state if poller.answer.began_at >= asked_at else None
         if state is not None and not state.is_writable:
             return state.applied
