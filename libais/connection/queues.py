@@ -322,44 +322,68 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
     @postponable_ack
     def ack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
         """Acknowledge several jobs at once.  JobLostError is raised after the others are acknowledged."""
-        with self._using("acknowledging", list(jobs)) as held:
-            if held:
-                held[0]._queue.ack_many(held, timeout=self._seconds(timeout))
+        self._settle("acknowledging", list(jobs), msg.WorkQueue.ack_many, timeout)
 
     async def aack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
         """The asyncio form of `ack_many`."""
-        with self._using("acknowledging", list(jobs)) as held:
-            if held:
-                await held[0]._queue.aack_many(held, timeout=self._seconds(timeout))
+        await self._asettle("acknowledging", list(jobs), msg.WorkQueue.aack_many, timeout)
 
     @postponable_write
     def nack_many(
         self, jobs: Iterable[Job], *, delay: Delay | None = None, timeout: float | None = None
     ) -> None:
         """Reject several jobs at once: see `Job.nack`.  JobLostError is raised after the others are."""
-        with self._using("rejecting", list(jobs)) as held:
-            if held:
-                held[0]._queue.nack_many(held, delay=delay, timeout=self._seconds(timeout))
+        nack = functools.partial(msg.WorkQueue.nack_many, delay=delay)
+        self._settle("rejecting", list(jobs), nack, timeout)
 
     async def anack_many(
         self, jobs: Iterable[Job], *, delay: Delay | None = None, timeout: float | None = None
     ) -> None:
         """The asyncio form of `nack_many`."""
-        with self._using("rejecting", list(jobs)) as held:
-            if held:
-                await held[0]._queue.anack_many(held, delay=delay, timeout=self._seconds(timeout))
+        nack = functools.partial(msg.WorkQueue.anack_many, delay=delay)
+        await self._asettle("rejecting", list(jobs), nack, timeout)
+
+    def _settle(self, verb: str, jobs: list[Job], call: Callable[..., None], timeout: float | None) -> None:
+        with self._using(verb, jobs) as held:
+            losses = []
+            for queue, some in held.items():
+                try:
+                    call(queue, some, timeout=self._seconds(timeout))
+                except msg.JobLostError as error:
+                    losses.append(error)
+            if losses:
+                raise losses.pop()
+
+    async def _asettle(
+        self, verb: str, jobs: list[Job], call: Callable[..., Awaitable[None]], timeout: float | None
+    ) -> None:
+        with self._using(verb, jobs) as held:
+            losses = []
+            for queue, some in held.items():
+                try:
+                    await call(queue, some, timeout=self._seconds(timeout))
+                except msg.JobLostError as error:
+                    losses.append(error)
+            if losses:
+                raise losses.pop()
 
     @contextmanager
-    def _using(self, verb: str, jobs: list[Job]) -> Iterator[list[msg.Job]]:
-        """Yield those of the jobs whose connection still exists, and report the others as lost."""
+    def _using(self, verb: str, jobs: list[Job]) -> Iterator[dict[msg.WorkQueue, list[msg.Job]]]:
+        """Yield the jobs by their connection, and report those of a broken one as lost.
+
+        There can be several connections, because each call of `serve` has its own.
+        """
         if any(job._queue is not self for job in jobs):
             raise ValueError(f"{verb} a job of {self._what}: the job belongs to another queue object")
-        held = [job._job for job in jobs if not job._job._queue._connection.is_broken]
+        held: dict[msg.WorkQueue, list[msg.Job]] = {}
+        for job in jobs:
+            if not job._job._queue._connection.is_broken:
+                held.setdefault(job._job._queue, []).append(job._job)
         try:
             yield held
         except CsException as error:
             raise self._failure(verb, jobs, error) from None
-        if len(held) < len(jobs):
+        if sum(map(len, held.values())) < len(jobs):
             raise self._lost(verb, jobs)
 
     def _failure(self, verb: str, jobs: list[Job], error: CsException) -> CsException:

@@ -242,6 +242,28 @@ def test_serve_refuses_a_coroutine_and_keeps_its_job(open_queue):
         jobs.serve(print, threads=0)
 
 
+@pytest.mark.parametrize("call", ["ack_many", "nack_many", "aack_many", "anack_many"])
+@pytest.mark.parametrize("is_first_lost", [False, True])
+def test_handler_settles_its_job_together_with_one_from_get(open_queue, call, is_first_lost):
+    def handle(job):
+        stop.set()
+        other = jobs.get(TIMEOUT)
+        if is_first_lost:
+            job.ack()
+        try:
+            if result := getattr(jobs, call)([job, other]):
+                asyncio.run(result)
+        except libais.CsException as error:
+            errors.append(error)
+
+    jobs, stop, errors = open_queue(backoff=LONG), threading.Event(), []
+    jobs.put_many(["served", "fetched"])
+    jobs.serve(handle, stop=stop)
+    assert [isinstance(error, libais.JobLostError) for error in errors] == [True] * is_first_lost
+    delayed = 2 - is_first_lost if "nack" in call else 0
+    assert jobs.counts() == msg.JobCounts(waiting=0, delayed=delayed, unacknowledged=0)
+
+
 # The default back-off.
 
 
