@@ -22,7 +22,7 @@ class _DefaultBackoff(float):
 
 
 DEFAULT_BACKOFF: Final[float] = _DefaultBackoff(limits.BACKOFF_DEFAULT)
-"""The default of `backoff`.  Unlike a chosen one, it doubles only up to MAX_BACKOFF_DEFAULT."""
+"""The default of `backoff`.  Unlike a chosen one, it spares the first delivery, and has a lower maximum."""
 
 
 class Backoff(NamedTuple):
@@ -30,15 +30,19 @@ class Backoff(NamedTuple):
 
     first: float
     longest: float
+    spares_first: bool = False
+    """True if a job returns at once from its first delivery.  A program may only have handed it back."""
 
     def after(self, deliveries: int) -> float:
         """Return the seconds for which a job waits after this many deliveries."""
+        if self.spares_first and deliveries == 1:
+            return 0.0
         return backoff_after(self.first, self.longest, deliveries)
 
 
 def to_backoff(first: float | None, longest: float) -> Backoff | None:
     """Validate the options `backoff` and `max_backoff`.  Raises InvalidParamError."""
-    if isinstance(first, _DefaultBackoff):
+    if is_default := isinstance(first, _DefaultBackoff):
         longest = min(longest, limits.MAX_BACKOFF_DEFAULT)
         first = min(limits.BACKOFF_DEFAULT, longest)
     if first is None or first == 0:
@@ -46,7 +50,7 @@ def to_backoff(first: float | None, longest: float) -> Backoff | None:
     if not is_backoff(first, longest):
         advice = f"backoff must be between 0 and max_backoff, which must be at most {LONGEST} seconds"
         raise InvalidParamError(f"backoff={first}, max_backoff={longest}", advice=advice)
-    return Backoff(first, longest)
+    return Backoff(first, longest, spares_first=is_default)
 
 
 def to_delay(delay: Delay, what: str) -> int:

@@ -627,7 +627,7 @@ class WorkQueue(WorkCalls):
     def _open(self, request: WorkOpenRequest, backoff: Backoff | None, timeout: float | None) -> Steps[None]:
         self._backoff, self._dead_letter = backoff, name_of(request.dead_letter) or self._dead_letter
         self._prefetch, self._has_ack_timeout = request.prefetch, request.ack_timeout < TIME_END
-        tail = b"" if backoff is None else BACKOFF.pack(*backoff)
+        tail = b"" if backoff is None else BACKOFF.pack(backoff.first, backoff.longest)
         request = request._replace(size=WORK_OPEN_REQUEST.size + len(tail))
         deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
         while True:

@@ -294,12 +294,22 @@ def test_script_that_reads_until_a_timeout_ends(open_queue):
 
 
 @pytest.mark.parametrize(("options", "delayed"), [({}, 1), ({"backoff": None}, 0), ({"backoff": 0}, 0)])
-def test_rejected_job_waits_unless_the_backoff_is_off(open_queue, monkeypatch, options, delayed):
+def test_second_rejection_waits_unless_the_backoff_is_off(open_queue, monkeypatch, options, delayed):
     monkeypatch.setattr(limits, "BACKOFF_DEFAULT", LONG)
     jobs = open_queue(**options)
     jobs.put(b"job")
     jobs.get(TIMEOUT).nack()
+    assert jobs.counts().delayed == 0
+    jobs.get(TIMEOUT).nack()
     assert jobs.counts().delayed == delayed
+
+
+def test_dead_letters_are_requeued_after_an_inspection(cluster):
+    jobs = cluster.queue("inspected", durable=False, max_deliveries=1, dead_letter="failures")
+    jobs.put(b"job")
+    jobs.get(TIMEOUT).nack()
+    cluster.queue("failures", durable=False).get(TIMEOUT).nack()
+    assert jobs.requeue() == 1
 
 
 # Text.
