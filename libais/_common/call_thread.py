@@ -12,7 +12,6 @@ import contextlib
 import contextvars
 import copy
 import functools
-import math
 import os
 import sys
 import threading
@@ -157,9 +156,6 @@ class CallThread:
     """A queue of calls and its thread.  One thread is enough, because a connection serialises calls."""
 
     def __init__(self) -> None:
-        self.is_patient = False
-        """If True, the timeouts of `call` begin again whenever a queued call ends in time."""
-        self._advanced_at = -math.inf
         self._reset()
 
     def _reset(self) -> None:
@@ -191,10 +187,15 @@ class CallThread:
         return future
 
     async def call(
-        self, action: Callable[[], T], timeout: float | None = None, part: Part | None = None
+        self,
+        action: Callable[[], T],
+        timeout: float | None = None,
+        part: Part | None = None,
+        extension: Callable[[], float] | None = None,
     ) -> T:
         """Queue a call and wait for it.  Cancelling the task interrupts the call, and so does a timeout.
 
+        extension: as for a `Deadline`.
         Raises CallTimedOutError after `timeout` seconds, and `Expired` at the end of a `libais.timeout`.
         """
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -203,8 +204,7 @@ class CallThread:
             self.add(call)
             if await until_ready(done, timeout):
                 return call.result()
-            assert timeout is not None
-            while self.is_patient and (left := self._advanced_at + timeout - time.monotonic()) > 0:
+            while extension is not None and (left := extension()) > 0:
                 call.waker = done = done.get_loop().create_future()
                 if call.is_done or await until_ready(done, left):
                     return call.result()
@@ -314,14 +314,8 @@ class CallThread:
             taken = self._take_neighbours()
         calls = [call for call in taken if not call.is_abandoned]
         alone = _run_together(calls) if len(calls) > 1 else calls
-        self._note_progress(calls)
         for call in alone:
             _run_alone(call)
-            self._note_progress([call])
-
-    def _note_progress(self, calls: Sequence[Call[Any]]) -> None:
-        if self.is_patient and any(call.is_done and not call.is_abandoned for call in calls):
-            self._advanced_at = time.monotonic()
 
     def _take_neighbours(self) -> list[Call[Any]]:
         """Take the first call, and those behind it whose parts fit into the same request."""

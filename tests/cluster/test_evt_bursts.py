@@ -6,6 +6,7 @@ import asyncio
 import itertools
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -220,6 +221,33 @@ def test_tasks_time_out_only_while_no_event_is_published(new_cluster):
         assert asyncio.run(publish(3000, 65_536)) == {int}
         nodes[1].stop()
         assert all(issubclass(kind, OSError) for kind in asyncio.run(publish(100, 1)))
+
+
+@pytest.mark.alone
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("callers", ["threads", "tasks"])
+def test_short_timeout_expires_only_if_the_daemon_does_not_answer(new_cluster, callers):
+    nodes = new_cluster("a", Settings())
+    nodes.start()
+    ready(start(nodes[1], "stop_reading", "news"))
+    data, timeout = bytes(65_536), 0.02
+
+    def publish(channel):
+        for _ in range(20):
+            if callers == "tasks":
+                asyncio.run(channel.apublish(data, timeout=timeout))
+            else:
+                channel.publish(data, timeout=timeout)
+
+    with inside(nodes[1]), libais.connect() as cluster, ThreadPoolExecutor(40) as pool:
+        channels = [cluster.events("news", subscribe=False) for _ in range(20)]
+        for channel in channels:
+            asyncio.run(channel.apublish(b"first"))
+        list(pool.map(publish, 2 * channels))
+        nodes[1].pause()
+        with pytest.raises(TimeoutError):
+            publish(channels[0])
+        nodes[1].resume()
 
 
 def test_subscriber_is_told_of_a_restart_after_the_last_event_that_it_has_missed(new_cluster):

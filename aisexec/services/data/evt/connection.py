@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Callable, Iterable
 from enum import Enum, auto
@@ -111,6 +112,8 @@ class Connection:
         self.pace = Pace.NEVER_READ
         self.slowed_events: Counter[ChannelKey] = Counter()
         """The events that the client has published on slowed channels since it last waited for that."""
+        self.continued_at = -math.inf
+        """The time of the client's last response on a slowed channel."""
         self._budget = budget
         self._notice = notice
 

@@ -6,6 +6,7 @@ delays an event, so a slowed publisher may exit, be killed or release a lock lik
 
 A slowed publisher is not stopped, and no response waits longer than DELAY_MAX. So its calls do not time out,
 its other threads can fetch events through the same connection, and two programs cannot block each other.
+An occasional publisher does not wait at all: a response is delayed only within DELAY_MAX of the previous one.
 
 The events that are on their way when the slowing begins may not fit into the queue. That is why the queue of
 a subscriber that is BEHIND takes QUEUE_STRETCH times its limits.
@@ -179,6 +180,10 @@ class Slowing:
             self._context.respond(conn.client.id, response)
             return
         now = self._context.now
+        if now >= conn.continued_at + DELAY_MAX:
+            conn.continued_at = now
+            self._context.respond(conn.client.id, response)
+            return
         previous = next(reversed(self._delayed.values())).due if self._delayed else now
         # Every member may have publishers, so each takes only its share of the rate.
         cost = min(events.total(), CHARGED_EVENTS_MAX) * SLOWED_EVENT_TIME * len(self._context.members)
@@ -219,6 +224,7 @@ class Slowing:
         self._respond_later()
 
     def _send(self, conn: Connection) -> None:
+        conn.continued_at = self._context.now
         self._context.respond(conn.client.id, self._delayed.pop(conn).response)
 
     def on_disconnected(self, conn: Connection) -> None:

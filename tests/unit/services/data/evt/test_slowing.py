@@ -298,3 +298,15 @@ def test_lone_publisher_waits_only_briefly():
     publisher = Publisher(stage, 1, 20_000)
     stage.publish_all()
     assert 0 < publisher.longest_wait < 0.025
+
+
+def test_occasional_publisher_never_waits(stage):
+    Subscriber(stage, 2, PROMISED)
+    floods = [slowed(stage), *(Publisher(stage, 1, 6000) for _ in range(3))]
+    heartbeat = Publisher(stage, 1, 0)
+    for _ in range(6):
+        heartbeat.left = 1
+        due = heartbeat.context.now + LONGEST_WAIT
+        stage.run(lambda due=due: heartbeat.context.now >= due)
+    assert all(flood.is_busy for flood in floods)
+    assert heartbeat.waited == 0
