@@ -52,6 +52,9 @@ PROGRAMS = {
         burst=1,
         count=1,
     ),
+    "kept_job": Program({"shop": (1,), "worker": (3,)}, JOBS, burst=1, count=1),
+    "draining_script": Program({"script": (1,)}, JOBS, burst=5),
+    "dead_letter_review": Program({"operator": (1,)}, JOBS, burst=3, count=1),
     "peeking_script": Program({"script": (2,)}, burst=1, count=1),
     "delayed_jobs": Program(QUEUE, (*JOBS, judge.not_before(2))),
     # The library's loops
@@ -71,6 +74,9 @@ PROGRAMS = {
     # Events
     "publishing_loop": Program({"publisher": (1,), "subscriber": (2,)}, EVENTS, burst=40_000, is_timed=True),
     "c_events": Program({"publisher": (1,), "subscriber": (2,)}, EVENTS, burst=40_000, is_timed=True),
+    "hurried_publisher": Program(
+        {"camera": (1,), "second_camera": (1,), "recorder": (2,)}, burst=400, is_timed=True
+    ),
     "async_events": Program({"publisher": (2,), "subscriber": (1, 2)}, EVENTS, burst=1000),
     "cache_invalidation": Program({"editor": (1,), "server": (2, 3)}, (judge.shows_all_requests("server"),)),
     # The key-value store
