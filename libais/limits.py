@@ -32,7 +32,7 @@ LOCK_NAMES_CLOSED_AT_ONCE: Final = 16
 # With prefetch=1, a job returns to its queue once its worker has waited this long for further jobs.
 # The time doubles with each delivery.
 JOB_RETURN_WAIT: Final = 300.0
-# The `backoff` and the longest delay of a job that fails again, unless the program chooses a `backoff`.
+# The first and the longest delay of a failed job, unless the program chooses a `backoff`.
 BACKOFF_DEFAULT: Final = 1.0
 MAX_BACKOFF_DEFAULT: Final = 60.0
 

@@ -79,6 +79,9 @@ class Job(Settling, ProcessBound):
     def _end_block(self) -> bool:
         return self._job._end_block()
 
+    def _backoff_delay(self) -> float:
+        return self._job._backoff_delay()
+
     @postponable_ack
     def ack(self, *, timeout: float | None = None) -> None:
         """Remove the job, because it is done.  Raises JobLostError if this worker no longer holds it."""

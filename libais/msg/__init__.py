@@ -369,7 +369,8 @@ class Handle(WaitingHandle[Event]):
         prefetch: the most unacknowledged jobs that the worker has at a time.
         backoff: seconds for which `nack` delays a job after its first delivery.  Each further delivery
         doubles the delay, up to `max_backoff`.  From the second delivery on, any failure gets this delay.
-        By default, the delays are 0, 2, 4, ... and at most 60 seconds.  None and 0 turn them off.
+        By default, the delays double from 1 up to at most 60 seconds, but a `nack` after the first delivery
+        has none.  None and 0 turn them off.
         Raises NoQuorumError, or ExistError if an ordinary queue has this name.
         """
         request = open_request(

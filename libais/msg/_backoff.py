@@ -22,7 +22,7 @@ class _DefaultBackoff(float):
 
 
 DEFAULT_BACKOFF: Final[float] = _DefaultBackoff(limits.BACKOFF_DEFAULT)
-"""The default of `backoff`.  Unlike a chosen one, it spares the first delivery, and has a lower maximum."""
+"""The default of `backoff`.  Unlike a chosen one, it spares the first `nack`, and has a lower maximum."""
 
 
 class Backoff(NamedTuple):
@@ -31,12 +31,14 @@ class Backoff(NamedTuple):
     first: float
     longest: float
     spares_first: bool = False
-    """True if a job returns at once from its first delivery.  A program may only have handed it back."""
+    """True if `nack` does not delay a first delivery, because the program may only be handing it back."""
+
+    def after_nack(self, deliveries: int) -> float:
+        """Return the delay for a plain `nack`."""
+        return 0.0 if self.spares_first and deliveries == 1 else self.after(deliveries)
 
     def after(self, deliveries: int) -> float:
         """Return the seconds for which a job waits after this many deliveries."""
-        if self.spares_first and deliveries == 1:
-            return 0.0
         return backoff_after(self.first, self.longest, deliveries)
 
 

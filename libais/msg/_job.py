@@ -32,12 +32,15 @@ class Settling:
     def _end_block(self) -> bool:
         raise NotImplementedError
 
+    def _backoff_delay(self) -> float:
+        raise NotImplementedError
+
     if TYPE_CHECKING:
 
         def ack(self) -> None: ...
-        def nack(self, *, timeout: float | None = None) -> None: ...
+        def nack(self, *, delay: Delay | None = None, timeout: float | None = None) -> None: ...
         async def aack(self) -> None: ...
-        async def anack(self, *, timeout: float | None = None) -> None: ...
+        async def anack(self, *, delay: Delay | None = None, timeout: float | None = None) -> None: ...
 
     def __enter__(self) -> Self:
         """Begin to work on the job.  Raises JobLostError if the worker is known to have lost it."""
@@ -54,7 +57,7 @@ class Settling:
             self.ack()
             return
         with contextlib.suppress(CsException):  # the job returns anyway, and the block's error says more
-            self.nack(timeout=_nack_timeout(kind))
+            self.nack(delay=self._backoff_delay(), timeout=_nack_timeout(kind))
 
     async def __aenter__(self) -> Self:
         return self.__enter__()
@@ -70,7 +73,7 @@ class Settling:
             await self.aack()
         else:
             with contextlib.suppress(CsException):
-                await self.anack(timeout=_nack_timeout(kind))
+                await self.anack(delay=self._backoff_delay(), timeout=_nack_timeout(kind))
 
 
 def _nack_timeout(kind: type[BaseException]) -> float | None:
@@ -105,6 +108,10 @@ class Job(Settling):
 
     def _end_block(self) -> bool:
         return self._queue._end_block(self._tag)
+
+    def _backoff_delay(self) -> float:
+        backoff = self._queue._backoff
+        return backoff.after(self.deliveries) if backoff else 0.0
 
     @postponable_ack
     def ack(self, *, timeout: float | None = None) -> None:

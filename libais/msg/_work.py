@@ -575,7 +575,7 @@ class WorkQueue(WorkCalls):
         """Group rejected jobs by their delay in milliseconds."""
         groups: dict[int, list[Job]] = {}
         for job in jobs:
-            seconds = self._backoff.after(job.deliveries) if delay is None and self._backoff else delay
+            seconds = self._backoff.after_nack(job.deliveries) if delay is None and self._backoff else delay
             groups.setdefault(to_delay(seconds or 0.0, self._what), []).append(job)
         return groups
 

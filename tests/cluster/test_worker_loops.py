@@ -304,6 +304,16 @@ def test_second_rejection_waits_unless_the_backoff_is_off(open_queue, monkeypatc
     assert jobs.counts().delayed == delayed
 
 
+@pytest.mark.parametrize("run", [in_block, in_async_block])
+def test_first_failure_in_a_block_waits(open_queue, monkeypatch, run):
+    monkeypatch.setattr(limits, "BACKOFF_DEFAULT", LONG)
+    jobs = open_queue()
+    jobs.put(b"job")
+    with pytest.raises(KeyError):
+        run(jobs.get(TIMEOUT), lambda job: {}[job.data])
+    assert jobs.counts().delayed == 1
+
+
 def test_dead_letters_are_requeued_after_an_inspection(cluster):
     jobs = cluster.queue("inspected", durable=False, max_deliveries=1, dead_letter="failures")
     jobs.put(b"job")

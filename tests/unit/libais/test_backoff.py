@@ -13,13 +13,13 @@ def test_backoff_doubles_up_to_its_limit():
 @pytest.mark.parametrize(
     ("first", "longest", "delays"),
     [
-        (DEFAULT_BACKOFF, 3600, [0, 2, 60]),
-        (DEFAULT_BACKOFF, 10, [0, 2, 10]),
-        (DEFAULT_BACKOFF, 0.5, [0, 0.5, 0.5]),
+        (DEFAULT_BACKOFF, 3600, [1, 2, 60]),
+        (DEFAULT_BACKOFF, 10, [1, 2, 10]),
+        (DEFAULT_BACKOFF, 0.5, [0.5, 0.5, 0.5]),
         (1, 3600, [1, 2, 3600]),
     ],
 )
-def test_only_the_default_backoff_begins_at_zero_and_ends_at_a_minute(first, longest, delays):
+def test_only_the_default_backoff_ends_at_a_minute(first, longest, delays):
     assert [to_backoff(first, longest).after(deliveries) for deliveries in (1, 2, 20)] == delays
 
 
