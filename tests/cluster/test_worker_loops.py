@@ -242,6 +242,28 @@ def test_serve_refuses_a_coroutine_and_keeps_its_job(open_queue):
         jobs.serve(print, threads=0)
 
 
+@pytest.mark.parametrize("call", ["ack_many", "nack_many", "aack_many", "anack_many"])
+@pytest.mark.parametrize("is_first_lost", [False, True])
+def test_handler_settles_its_job_together_with_one_from_get(open_queue, call, is_first_lost):
+    def handle(job):
+        stop.set()
+        other = jobs.get(TIMEOUT)
+        if is_first_lost:
+            job.ack()
+        try:
+            if result := getattr(jobs, call)([job, other]):
+                asyncio.run(result)
+        except libais.CsException as error:
+            errors.append(error)
+
+    jobs, stop, errors = open_queue(backoff=LONG), threading.Event(), []
+    jobs.put_many(["served", "fetched"])
+    jobs.serve(handle, stop=stop)
+    assert [isinstance(error, libais.JobLostError) for error in errors] == [True] * is_first_lost
+    delayed = 2 - is_first_lost if "nack" in call else 0
+    assert jobs.counts() == msg.JobCounts(waiting=0, delayed=delayed, unacknowledged=0)
+
+
 # The default back-off.
 
 
@@ -272,12 +294,32 @@ def test_script_that_reads_until_a_timeout_ends(open_queue):
 
 
 @pytest.mark.parametrize(("options", "delayed"), [({}, 1), ({"backoff": None}, 0), ({"backoff": 0}, 0)])
-def test_rejected_job_waits_unless_the_backoff_is_off(open_queue, monkeypatch, options, delayed):
+def test_second_rejection_waits_unless_the_backoff_is_off(open_queue, monkeypatch, options, delayed):
     monkeypatch.setattr(limits, "BACKOFF_DEFAULT", LONG)
     jobs = open_queue(**options)
     jobs.put(b"job")
     jobs.get(TIMEOUT).nack()
+    assert jobs.counts().delayed == 0
+    jobs.get(TIMEOUT).nack()
     assert jobs.counts().delayed == delayed
+
+
+@pytest.mark.parametrize("run", [in_block, in_async_block])
+def test_first_failure_in_a_block_waits(open_queue, monkeypatch, run):
+    monkeypatch.setattr(limits, "BACKOFF_DEFAULT", LONG)
+    jobs = open_queue()
+    jobs.put(b"job")
+    with pytest.raises(KeyError):
+        run(jobs.get(TIMEOUT), lambda job: {}[job.data])
+    assert jobs.counts().delayed == 1
+
+
+def test_dead_letters_are_requeued_after_an_inspection(cluster):
+    jobs = cluster.queue("inspected", durable=False, max_deliveries=1, dead_letter="failures")
+    jobs.put(b"job")
+    jobs.get(TIMEOUT).nack()
+    cluster.queue("failures", durable=False).get(TIMEOUT).nack()
+    assert jobs.requeue() == 1
 
 
 # Text.
