@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import islice, repeat
 
+from aisexec.services.base.calls import requested_name
 from aisexec.services.base.listings import LISTINGS_MAX, Page
 from aisexec.services.base.service import Context
 from aisexec.services.data.lck.limits import LCK_LISTED_MAX
@@ -14,7 +15,7 @@ from aisexec.services.data.lck.sessions import Session
 from aisexec.services.data.lck.table import Lock, Table
 from aisexec.totem.types import LOG_NOTICE
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.calls import LISTING, BadMessageError, listing_number, pack_response
+from aisexec_ipc.layouts.calls import LISTING, listing_number, pack_response
 from aisexec_ipc.layouts.lck import (
     LCK_FREE_REQUEST,
     LCK_LIST_REQUEST,
@@ -25,7 +26,7 @@ from aisexec_ipc.layouts.lck import (
     LckListResponse,
     LckRequest,
 )
-from aisexec_ipc.layouts.sa import SaName, name_of, pack_name
+from aisexec_ipc.layouts.sa import pack_name
 
 
 class AdminRequests:
@@ -65,7 +66,7 @@ class AdminRequests:
     def force_release(self, session: Session, message: bytes) -> None:
         """Multicast ForceRelease if the named process holds the resource; else respond NOT_EXIST."""
         request = LCK_FREE_REQUEST.unpack(message)
-        name = resource_name(request.name)
+        name = requested_name(request.name)
         resource = self._table.find(name)
         holds = resource is not None and any(
             (lock.key.nodeid, lock.pid) == (request.nodeid, request.pid) for lock in resource.held.values()
@@ -95,11 +96,3 @@ def _holding(lock: Lock) -> LckHolding:
     if not lock.number:
         return LckHolding.WAITED_FOR
     return LckHolding.ORPHANED if lock.orphan else LckHolding.HELD
-
-
-def resource_name(name: SaName) -> bytes:
-    """Return the resource name in a client request. Raise BadMessageError if it is malformed."""
-    try:
-        return name_of(name)
-    except ValueError as error:
-        raise BadMessageError(str(error)) from None

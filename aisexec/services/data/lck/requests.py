@@ -12,14 +12,14 @@ from itertools import filterfalse, repeat
 from typing import Final, cast
 
 from aisexec.config.types.lease_length import STOPPING
-from aisexec.services.base.calls import request_table, with_client_state
+from aisexec.services.base.calls import request_table, requested_name, with_client_state
 from aisexec.services.base.client_waits import ClientWaits
 from aisexec.services.base.deadlines import Deadlines
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import Client, Context, Request
 from aisexec.services.base.tickets import Tickets
 from aisexec.services.base.timers import Alarm
-from aisexec.services.data.lck.admin import AdminRequests, resource_name
+from aisexec.services.data.lck.admin import AdminRequests
 from aisexec.services.data.lck.batches import Step, serve_batch
 from aisexec.services.data.lck.limits import LCK_CALLS_MAX, Limits
 from aisexec.services.data.lck.messages import (
@@ -232,7 +232,7 @@ class Requests:
 
     def _open(self, session: Session, message: bytes) -> None:
         request = LCK_OPEN_REQUEST.unpack(message)
-        name = resource_name(request.name)
+        name = requested_name(request.name)
         error = CsError.OK
         if request.flags & ~int(LckOpenFlag.CREATE):
             error = CsError.BAD_FLAGS
