@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+import aisexec_tools.aisctl.service  # noqa: F401 - a late import would keep the mock of Handle
 from aisexec.config.types.cluster import Kind
 from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
 from aisexec.icmap import text, u16

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+import aisexec_tools.aisctl.service  # noqa: F401 - a late import would keep the mock of Handle
 from aisexec_ipc.client import _refusal_text
 from aisexec_ipc.status.health import (
     ClusterHealth,
