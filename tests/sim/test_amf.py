@@ -74,6 +74,7 @@ def starts(cluster, since):
     return [one.at for one in records if one.at >= since and one.content[0].startswith("safComp=program")]
 
 
+@pytest.mark.tier("all")
 def test_service_that_fails_everywhere_is_retried_with_backoff(cluster):
     for node in cluster.nodes.values():
         node.guard.inject("fail", "web", 10_000)

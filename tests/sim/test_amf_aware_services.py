@@ -177,7 +177,7 @@ def test_restart_does_not_wait_for_ever_for_a_hung_standby(monkeypatch):
     assert any("have not moved" in line for line in cluster.log(1))
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("interruption", INTERRUPTIONS)
 def test_move_can_be_interrupted_after_each_message(interruption, monkeypatch):
     delivered, apply = [], Amf._apply

@@ -56,6 +56,7 @@ def power_cycle(cluster, *returning):
 # The choice.
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("count", [2, 3])
 def test_second_domain_fails_over(count):
     with databases(count) as cluster:
@@ -66,6 +67,7 @@ def test_second_domain_fails_over(count):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("count", [2, 3])
 def test_lone_primary_returns_after_a_crash(count):
     with databases(count) as cluster:
@@ -78,6 +80,7 @@ def test_lone_primary_returns_after_a_crash(count):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 def test_primary_returns_after_a_crash_while_the_other_node_is_off():
     with databases(2) as cluster:
         write(cluster)
@@ -85,6 +88,7 @@ def test_primary_returns_after_a_crash_while_the_other_node_is_off():
         assert cluster.wait_for_primary() == "node1"
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("end", ["shut-down", "power-off"])
 def test_service_returns_with_quorum_while_a_stale_node_stays_off(end):
     with databases(3) as cluster:
@@ -110,6 +114,7 @@ def test_healthy_service_moves(count):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("end", ["power-off node1", "crash node1 db"])
 def test_replica_that_alone_has_received_a_write_wins_despite_its_backlog(end):
     with databases(3) as cluster:
@@ -288,6 +293,7 @@ def restore_lone_primary(cluster):
     cluster.play("power-on node1")
 
 
+@pytest.mark.tier("all")
 def test_restored_primary_waits_for_an_absent_stale_replica():
     with databases(2) as cluster:
         restore_lone_primary(cluster)
@@ -301,6 +307,7 @@ def test_restored_primary_waits_for_an_absent_stale_replica():
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 def test_forced_promotion_ends_the_stored_positions():
     with databases(3) as cluster:
         backup = list(cluster["node1"].rows)
@@ -314,6 +321,7 @@ def test_forced_promotion_ends_the_stored_positions():
         assert cluster.wait_for_primary() == "node1"
 
 
+@pytest.mark.tier("all")
 def test_stored_position_follows_a_renamed_service():
     with databases(3) as cluster:
         backup = list(cluster["node1"].rows)
@@ -389,6 +397,7 @@ def change_release(cluster, name, *, is_previous):
     cluster.play(f"restart-daemon {name} 1", "settle")
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("end", ["power-off", "shut-down"])
 def test_replica_takes_over_when_the_last_member_with_the_previous_release_leaves(end):
     with databases(2) as cluster:

@@ -159,6 +159,7 @@ def test_wait_does_not_postpone_another_refusal(options):
     servers.end()
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("before", "after"),
     [

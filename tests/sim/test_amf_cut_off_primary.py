@@ -67,6 +67,7 @@ def assert_recovers(cluster):
     assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all", after=1)
 @agents
 @pytest.mark.parametrize("count", [2, variant(3)])
 @pytest.mark.parametrize("in_flight", [True, False])
@@ -178,6 +179,7 @@ def test_successor_applies_its_backlog_first():
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("keeps_writing", [False, variant(True)])
 def test_primary_stays_if_only_a_diverged_replica_has_its_last_writes(keeps_writing):
     with busy("mariadb", 3) as cluster:
@@ -209,6 +211,7 @@ def let_replica_turn_stale(cluster):
     pull_cable(cluster)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("agent", "fault"),
     [
@@ -270,6 +273,7 @@ def test_maintenance_keeps_a_primary_without_its_link(agent):
         assert cluster.aisctl(PROMOTE).status == 1
 
 
+@pytest.mark.tier("all")
 @mostly_mariadb
 @pytest.mark.parametrize("name", ["node2", variant("node1")])
 def test_nothing_moves_beside_the_previous_release(agent, name):
@@ -283,6 +287,7 @@ def test_nothing_moves_beside_the_previous_release(agent, name):
         assert "use move" in cluster.text(PROMOTE)
 
 
+@pytest.mark.tier("all")
 def test_redis_stays_if_the_most_advanced_replica_has_lost_its_link_too():
     with busy("redis", 3) as cluster:
         cluster["node2"].link = Link.SILENT

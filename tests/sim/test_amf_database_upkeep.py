@@ -42,6 +42,7 @@ def test_writable_replica_has_been_promoted_by_hand(monkeypatch):
         assert "promoted by hand" in cluster.text(END)
 
 
+@pytest.mark.tier("all")
 def test_server_that_loads_a_dump_in_standby_only_degrades_the_service():
     with databases(2) as cluster:
         cluster.play("aisctl node standby node2", "settle")

@@ -52,6 +52,7 @@ CASES = {
 }
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("case", [*CASES, "old member"])
 def test_dead_disk_fails_over(case):
     site = Site(has_old_member=case == "old member")
@@ -66,6 +67,7 @@ def test_dead_disk_fails_over(case):
     assert site.recorded().count("start of step mount") == 2
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("case", CASES)
 def test_hung_read_degrades_the_service_and_stops_nothing(case):
     site = Site(nodes=3 if case == "reload" else 2)  # the harness reloads a file without two_node
@@ -111,6 +113,7 @@ def test_hung_read_delays_no_move_and_is_not_repeated_for_the_next_mount():
     assert len(site.reads) == 1
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("entity", ["alpha", "db"])
 @pytest.mark.parametrize("is_repaired", [False, True])
 def test_maintenance_postpones_the_failover(entity, is_repaired):

@@ -41,6 +41,7 @@ def with_waiting_web(keys=FENCE):
     return cluster
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("mount", "nodes"),
     [(DISK, "beta gamma alpha"), ("mount = UUID=0a1b /srv", "beta gamma"), (DISK, "beta")],
@@ -75,6 +76,7 @@ def test_status_names_the_service_that_has_the_disk():
     assert "in only one service" in web.next_step
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("name", ["alpha", "beta", "gamma"])
 def test_holder_keeps_the_disk_through_a_daemon_restart_and_a_reload(name):
     cluster = with_waiting_web()

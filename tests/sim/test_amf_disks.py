@@ -220,6 +220,7 @@ def test_last_holder_resumes_after_a_loss_of_quorum_unless_it_could_be_replaced(
     assert waits(cluster) is not resumes
 
 
+@pytest.mark.tier("all")
 def test_node_that_has_been_back_counts_again():
     cluster = started()
     cluster.node("gamma").power_off()
@@ -244,6 +245,7 @@ def test_waiting_service_can_be_moved_and_stopped():
     assert cluster.runs("files", "gamma", within=1)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("name", ["files", "share"])
 def test_reload_that_removes_the_lost_node_or_renames_the_service_does_not_end_the_wait(name):
     cluster = without_alpha()

@@ -45,7 +45,7 @@ def promotions(cluster):
 # A write on a replica.
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("seconds", [10, 0.3], ids=["stale", "still current"])
 @pytest.mark.parametrize("end", ["power-off node1", "crash node1 db", "aisctl service move db node3"])
 def test_diverged_replica_blocks_nothing(end, seconds):
@@ -56,6 +56,7 @@ def test_diverged_replica_blocks_nothing(end, seconds):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("seconds", [10, 0.3], ids=["stale", "still current"])
 def test_crashed_primary_returns_beside_its_diverged_replica(seconds):
     with databases(2) as cluster:
@@ -65,6 +66,7 @@ def test_crashed_primary_returns_beside_its_diverged_replica(seconds):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.usefixtures("keeps_receiving")
 def test_primary_that_restarts_is_awaited_for_writes_that_only_a_diverged_replica_has():
     with databases(3) as cluster:
@@ -155,7 +157,7 @@ def test_diverged_replica_of_a_pair_does_not_make_the_primary_wait():
         assert cluster["node2"].io_runs
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("has_relay_log", [False, True], ids=["stored now", "stored by 2.0.0"])
 def test_stored_position_of_a_diverged_replica_blocks_nothing(has_relay_log):
     with databases(3) as cluster:
@@ -174,6 +176,7 @@ def test_stored_position_of_a_diverged_replica_blocks_nothing(has_relay_log):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.usefixtures("keeps_receiving")
 def test_diverged_replica_blocks_beside_the_previous_release_and_is_not_advised_first():
     with databases(3) as cluster:
@@ -187,7 +190,7 @@ def test_diverged_replica_blocks_beside_the_previous_release_and_is_not_advised_
 # A dump that sets gtid_slave_pos.
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("end", ["power-off node1", "aisctl service move db node2"])
 def test_domain_that_no_server_has_logged_is_ignored(end):
     with databases(2) as cluster:
@@ -204,6 +207,7 @@ def test_domain_that_no_server_has_logged_is_ignored(end):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("is_mixed", "winner"), [(False, "node2"), (True, "node3")])
 def test_unlogged_domain_counts_beside_the_previous_release(is_mixed, winner):
     with databases(3) as cluster:
@@ -217,6 +221,7 @@ def test_unlogged_domain_counts_beside_the_previous_release(is_mixed, winner):
 # The advice.
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("own_writes", [1, 300])
 def test_advice_lists_each_loss_with_the_least_first(own_writes):
     with databases(3) as cluster:
@@ -247,6 +252,7 @@ def test_advice_prefers_the_replica_that_has_applied_more_to_one_that_cannot_app
         ]
 
 
+@pytest.mark.tier("all")
 def test_operator_has_to_compare_if_a_position_is_unknown():
     with databases(3) as cluster:
         cluster["node2"].query_error = "Too many connections"
@@ -256,6 +262,7 @@ def test_operator_has_to_compare_if_a_position_is_unknown():
         assert all(step.requires[0].fact is Fact.NEWEST for step in steps.values())
 
 
+@pytest.mark.tier("all")
 def test_advice_ranks_stale_redis_replicas():
     with databases(3, "redis") as cluster:
         cluster.start_writer()
@@ -305,6 +312,7 @@ def test_advice_does_not_prefer_a_redis_replica_whose_position_compares_with_non
         assert list(promotions(cluster)) == ["node4", "node3", "node2"]
 
 
+@pytest.mark.tier("all")
 def test_what_if_names_the_replica_that_a_write_of_its_own_has_put_ahead():
     with databases(3) as cluster:
         cluster["node3"].write_as_root()

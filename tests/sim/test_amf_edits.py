@@ -59,6 +59,7 @@ def test_moved_mount_waits_for_the_slow_stop_of_its_old_service(device, is_contr
     assert_disk_moves_to_beta(cluster)
 
 
+@pytest.mark.tier("all")
 @with_control
 @pytest.mark.parametrize("device", [DEVICE, UUID])
 def test_moved_mount_waits_for_the_maintenance_of_its_old_service(device, is_control):

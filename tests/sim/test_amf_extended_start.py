@@ -69,6 +69,7 @@ def test_unit_that_extends_its_start_is_started_once(timeout):
     assert_first_start_succeeds(cluster, unit)
 
 
+@pytest.mark.tier("all")
 @IN_CI
 def test_reload_for_another_unit_does_not_end_an_extended_start():
     cluster, unit = extended(more=OTHER)

@@ -45,6 +45,7 @@ def failures(cluster, at="gamma"):
     return cluster.health(at).services[0].failures
 
 
+@pytest.mark.tier("all")
 def test_server_that_hangs_after_each_start_moves_within_five_minutes():
     cluster = started(web("check = /bin/check", "fall = 3"))
     begin, alpha = cluster.now, cluster.node("alpha")
@@ -64,6 +65,7 @@ def test_server_that_hangs_after_each_start_moves_within_five_minutes():
     assert any(line.startswith("Failures: 4 on alpha. It moves at 4") for line in cluster.why("web"))
 
 
+@pytest.mark.tier("all")
 def test_each_node_is_tried_and_the_last_keeps_restarting_until_a_count_expires():
     cluster = started(web("migration_threshold = 2", "failure_timeout = 115s"))
     assert crash(cluster, 7) == ["alpha", "beta", "beta", "gamma", "gamma", "gamma", "gamma"]
@@ -71,6 +73,7 @@ def test_each_node_is_tried_and_the_last_keeps_restarting_until_a_count_expires(
     assert crash(cluster) == ["alpha"]
 
 
+@pytest.mark.tier("all")
 def test_failures_that_are_further_apart_than_the_timeout_never_add_up():
     cluster = started(web("migration_threshold = 2", "failure_timeout = 20s"))
     assert crash(cluster, 3) == ["alpha"] * 3
@@ -90,11 +93,13 @@ def test_steps_that_fail_together_are_one_failure():
     assert (cluster.running("web"), failures(cluster)) == (["alpha"], {"alpha": 1})
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("lines", ["nodes = alpha\nmigration_threshold = 1", "migration_threshold = 0"])
 def test_service_that_cannot_or_must_not_move_is_restarted_without_a_back_off(lines):
     assert crash(started(web(lines)), 5) == ["alpha"] * 5
 
 
+@pytest.mark.tier("all")
 def test_service_moves_at_its_next_failure_once_a_node_is_usable():
     cluster = started(web("nodes = alpha beta", "migration_threshold = 1"))
     assert cluster.order(Operation.LOCK, "beta") == "OK"
@@ -103,6 +108,7 @@ def test_service_moves_at_its_next_failure_once_a_node_is_usable():
     assert crash(cluster) == ["beta"]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("target", ["web", "web/alpha", "alpha"])
 def test_clear_resets_the_count(target):
     cluster = started(web("migration_threshold = 2"))
@@ -114,6 +120,7 @@ def test_clear_resets_the_count(target):
     assert crash(cluster, 2) == ["alpha", "beta"]
 
 
+@pytest.mark.tier("all")
 def test_reload_gives_no_role_to_a_node_that_has_reached_the_threshold():
     text = web("migration_threshold = 1", "nodes = alpha beta gamma", "failback = 0s")
     cluster = started(text)
@@ -125,6 +132,7 @@ def test_reload_gives_no_role_to_a_node_that_has_reached_the_threshold():
     assert (cluster.running("web"), cluster.engine().table.last_serial) == (["gamma"], serial)
 
 
+@pytest.mark.tier("all")
 def test_count_survives_a_reload_and_other_daemons_but_not_its_own():
     cluster = started(web())
     crash(cluster)
@@ -136,6 +144,7 @@ def test_count_survives_a_reload_and_other_daemons_but_not_its_own():
         assert cluster.health("gamma").services[1].failures == expected
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("lines", "node"), [((), "beta"), (("optional = yes",), "alpha")])
 def test_failing_follower_takes_its_leader_along_unless_it_is_optional(lines, node):
     cluster = started(web() + web("with = web", "migration_threshold = 2", *lines, name="shop"))
@@ -153,6 +162,7 @@ def test_failing_copy_moves_to_a_free_node():
         assert sorted(cluster.running("web")) == expected
 
 
+@pytest.mark.tier("all")
 def test_failing_replica_is_restarted_if_no_node_is_free():
     text = "service db {\nagent = ocf:sim:replica\nstandby = all\nmigration_threshold = 2\n}"
     cluster = Failover(text, settings=CALM).start()

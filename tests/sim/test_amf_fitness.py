@@ -204,6 +204,7 @@ def test_node_without_the_unit_is_no_target_until_it_is_installed():
     assert cluster.wait(lambda: cluster.running("web", "unit") == ["alpha"], 11)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("delay", [0.001, 0.004, 0.008])
 def test_attempt_to_start_a_missing_unit_does_not_make_the_node_fit(delay, monkeypatch):
     query = MissingUnits.query
@@ -252,6 +253,7 @@ def without_device(monkeypatch, is_missing, text=WEB):
     return cluster.start()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("delay", [60, 4.5])
 def test_service_starts_and_is_healthy_when_its_device_appears_late(delay, monkeypatch):
     cluster = without_device(monkeypatch, lambda machine: machine.dead_links)
@@ -271,6 +273,7 @@ def test_earlier_step_may_create_the_device(monkeypatch):
     assert cluster.wait(lambda: software(cluster, "alpha").kernel.network.has("192.0.2.10/24"), 20)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("repair", ["script", "amf.conf"])
 def test_status_warns_while_a_check_keeps_leaving_processes(repair, monkeypatch):
     usual, leaves = Software._find, []

@@ -48,7 +48,7 @@ def is_started(cluster, step):
     return any(one.workloads for one in kernels)
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("step", "source", "kind"), DISKS)
 def test_disk_that_is_moved_in_maintenance_is_not_mounted_twice(step, source, kind):
     cluster = started(step)
@@ -66,6 +66,7 @@ def test_disk_that_is_moved_in_maintenance_is_not_mounted_twice(step, source, ki
     assert cluster.wait(lambda: is_started(cluster, step), NOTICE)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("step", "source", "kind"), DISKS)
 def test_own_disk_is_no_copy_after_a_restart_or_a_move(step, source, kind):
     cluster = started(step)
@@ -82,6 +83,7 @@ def test_own_disk_is_no_copy_after_a_restart_or_a_move(step, source, kind):
     assert not is_reported(cluster)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("step", "source", "kind"),
     [(AGENT, "/dev/sdb", "gfs2"), (UNIT, "/dev/sdb", "gfs2"), (UNIT, "nas:/srv", "nfs")],
@@ -140,6 +142,7 @@ def with_mount_unit(source="/dev/sdb", step=UNIT, more=""):
     return cluster
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("more", ["", "service web {\n run = /bin/web\n nodes = beta\n}\n"], ids=bool)
 def test_disk_of_a_mount_unit_is_found_on_another_directory(more):
     cluster = with_mount_unit(more=more)

@@ -82,6 +82,7 @@ def test_rebooted_standby_unmounts_the_disk_of_its_fstab():
     assert [event for event in cluster.read_events("db", "alpha") if "check the file system" in event.text]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("name", "before"),
     [("alpha", None), ("beta", None), ("alpha", BARE), ("beta", BARE), ("beta", DB.replace("sdb", "sdc"))],
@@ -102,6 +103,7 @@ def test_busy_disk_is_not_adopted_and_the_first_start_waits(name, before):
     assert not copy.is_attached
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("line", ["", "failback = 2s", f"failback = yes\n address = {VIRTUAL}"])
 def test_busy_disk_on_the_preferred_node_stops_and_moves_nothing(line):
     cluster = started(DB.replace("}", f" nodes = alpha beta\n {line}\n}}"))
@@ -140,6 +142,7 @@ def test_nested_disks_are_unmounted_after_the_unit_that_uses_them():
     assert len(mounts.table) == 1
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("entity", ["beta", "db"])
 @pytest.mark.parametrize("is_restart", [False, True], ids=["start", "restart"])
 def test_disk_is_only_reported_until_the_maintenance_ends(entity, is_restart):
@@ -158,6 +161,7 @@ def test_disk_is_only_reported_until_the_maintenance_ends(entity, is_restart):
     assert cluster.wait(lambda: not copy.is_attached, RETRY)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     "interrupt",
     [
@@ -180,7 +184,7 @@ def test_wait_for_an_unmount_outlasts(interrupt):
     assert cluster.wait(lambda: cluster.running("db"), 2 * RETRY)
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("way", ["shutdown", "cut"])
 @pytest.mark.parametrize("is_restarted", [False, True])
 def test_mount_of_an_absent_node_counts_until_that_is_confirmed_off(way, is_restarted):
@@ -224,6 +228,7 @@ def test_wait_for_the_mount_of_an_absent_node_ends_at_once(end):
     assert cluster.runs("db", "alpha", within=3)
 
 
+@pytest.mark.tier("all")
 def test_node_that_was_away_learns_of_the_mount_of_an_absent_one():
     cluster = Failover(DB.replace("}", " nodes = alpha gamma beta\n}"), nodes=5).start()
     assert cluster.runs("db", "alpha")
@@ -242,6 +247,7 @@ def test_node_that_was_away_learns_of_the_mount_of_an_absent_one():
 # Later copies.
 
 
+@pytest.mark.tier("all")
 def test_later_mount_is_only_reported_and_a_failover_waits_for_it():
     cluster = started()
     copy = mount(cluster, "gamma")
@@ -305,6 +311,7 @@ def test_disk_that_is_not_exclusive_is_spared(conf, kind):
     assert "outside cluster control" not in health(cluster).reason
 
 
+@pytest.mark.tier("all")
 def test_mount_of_another_step_is_spared_in_any_spelling():
     other = "service app {\n mount = UUID=1 /srv ext4 ro\n run = /bin/app\n nodes = beta\n}\n"
     cluster = Failover(other)

@@ -65,6 +65,7 @@ ENDS = {
 MOMENTS = ("at once", "pre-demote", "post-demote", "pre-promote", "post-promote")
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("how", ["restart", variant("kill")])
 @pytest.mark.parametrize(
     "moment", [variant(one, tier="ci" if one == "post-demote" else "all") for one in MOMENTS]
@@ -120,6 +121,7 @@ def test_stop_does_not_wait_for_the_recovery_of_a_replica(world):
     assert "stop" in calls(world, "node2")
 
 
+@pytest.mark.tier("all")
 def test_replica_that_missed_the_demotion_is_told_when_its_daemon_is_back(world):
     boot(world)
     play(world, "slow node2 promote 15", "restart-daemon node3 3", "run 0.5", "aisctl service move db node2")
@@ -127,6 +129,7 @@ def test_replica_that_missed_the_demotion_is_told_when_its_daemon_is_back(world)
     assert notifications(world, "node3") == ["post-demote", "post-promote"]
 
 
+@pytest.mark.tier("all")
 def test_replica_that_follows_a_later_promotion_gets_no_post_demote(world):
     boot(world)
     play(world, "restart-daemon node3 4", "run 0.5", "aisctl service move db node2", "settle")
@@ -135,6 +138,7 @@ def test_replica_that_follows_a_later_promotion_gets_no_post_demote(world):
     assert notifications(world, "node3") == ["post-promote"]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("options", ["", variant("unfenced")])
 def test_nothing_is_sent_before_the_lost_node_is_released(world, options):
     boot(world, options=options)
@@ -149,6 +153,7 @@ def test_nothing_is_sent_before_the_lost_node_is_released(world, options):
     assert notifications(world, "node2")[:4] == notifications(world, "node3")[:4] == LOSS
 
 
+@pytest.mark.tier("all")
 def test_primary_that_is_lost_after_its_demotion_is_only_reported_as_stopped(world):
     boot(world)
     play(world, "slow node1 monitor 10", "aisctl service move db node2 --no-wait", "until node2 post-demote")
@@ -156,6 +161,7 @@ def test_primary_that_is_lost_after_its_demotion_is_only_reported_as_stopped(wor
     assert notifications(world, "node2") == [*LOSS, "pre-promote", "post-promote"]
 
 
+@pytest.mark.tier("all")
 def test_replica_that_was_starting_is_told_of_the_loss_afterwards(world):
     boot(world)
     play(world, "score node2 none", "slow node3 start 19", "aisctl service restart db/node3 --no-wait")
@@ -164,6 +170,7 @@ def test_replica_that_was_starting_is_told_of_the_loss_afterwards(world):
     assert [call for call in after_start if "-" in call][:4] == LOSS
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("trouble", ["fail node2 post-demote", "slow node2 post-demote 100"])
 def test_failed_notification_is_logged_and_blocks_no_failover(world, trouble, monkeypatch):
     boot(world, 2)
@@ -177,6 +184,7 @@ def test_failed_notification_is_logged_and_blocks_no_failover(world, trouble, mo
 
 
 # After 7, mysqld_safe restarts the server. After 0, MariaDB accepts writes if its pre-demote has failed.
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("status", [1, 7, 0])
 @pytest.mark.parametrize("command", ["node standby node1", variant("service move db node2")])
 def test_replica_follows_until_a_primary_that_was_not_demoted_has_stopped(world, command, status):
@@ -216,6 +224,7 @@ def test_promotion_is_announced_after_the_successors_post_demote(world):
     assert notifications(world, "node2")[:4] == LOSS
 
 
+@pytest.mark.tier("all")
 def test_daemon_restart_lets_a_slow_failover_finish(world):
     """The next daemon would have no quorum."""
     boot(world, 2)
@@ -253,6 +262,7 @@ def test_monitor_resumes_if_the_stop_is_cancelled(world, monkeypatch):
     assert calls(world, "node1")[1:] == ["demote", "post-demote", "pre-promote", "post-promote", "monitor"]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("cause", ["crash node1 db", "aisctl service restart db/node1 --no-wait"])
 def test_crm_mon_shows_no_primary_in_post_demote(world, cause, monkeypatch):
     """Otherwise Redis's agent waits for that primary until the timeout."""

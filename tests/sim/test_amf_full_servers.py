@@ -34,6 +34,7 @@ def is_stopped_within(cluster, name, seconds):
     return cluster.wait(lambda: not server.runs or server.starts != starts, seconds)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("name", "status"), [("node1", ocf.GENERIC_ERROR), ("node2", RUNNING_PROMOTED)])
 def test_full_server_keeps_running_while_the_query_answers(name, status):
     with databases() as cluster:
@@ -91,6 +92,7 @@ def test_other_failure_is_not_excused(status, output):
         assert is_stopped_within(cluster, "node1", 10)
 
 
+@pytest.mark.tier("all")
 def test_script_may_block_redis_for_a_limited_time():
     """The check fails before any query has met the script."""
     with databases(agent="redis") as cluster:

@@ -84,6 +84,7 @@ def test_daemon_that_was_back_late_restarts_services_again_after_a_term():
     assert cluster.runs("web", "alpha", within=0.5)
 
 
+@pytest.mark.tier("all")
 def test_service_is_restarted_while_its_node_waits_for_a_fence():
     cluster = pair()
     cluster.fence_devices.fails = True
@@ -149,6 +150,7 @@ def test_dependent_service_is_restarted_in_order_without_quorum():
     assert cluster.running("web") == cluster.running("files") == ["alpha"]
 
 
+@pytest.mark.tier("all")
 def test_primary_is_not_promoted_again_without_a_term():
     cluster = without_quorum(pair(WEB + DB))
     assert step_events(cluster, 0, "promoted")[-1] == ("promoted", "db", "pgsql", 1)
@@ -190,6 +192,7 @@ def shut_down(cluster, seconds):
     node.leave()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_shutdown_hands_over_each_service_when_it_has_stopped(nodes):
     cluster = pair(WEB + SLOW) if nodes == 2 else Failover(WEB + SLOW, 3).start()
@@ -206,6 +209,7 @@ def test_shutdown_hands_over_each_service_when_it_has_stopped(nodes):
     assert cluster.runs("web", "alpha")
 
 
+@pytest.mark.tier("all")
 def test_shutdown_hands_over_a_primary():
     cluster = pair(WEB + SLOW + DB)
     cluster.order(Operation.SI_SWAP, "db", "alpha")
@@ -219,6 +223,7 @@ def test_shutdown_hands_over_a_primary():
     ]
 
 
+@pytest.mark.tier("all")
 def test_shutdown_continues_if_the_ring_changes():
     cluster = Failover(WEB + SLOW, 3).start()
     assert cluster.runs("slow", "alpha")

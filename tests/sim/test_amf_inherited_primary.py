@@ -90,6 +90,7 @@ def test_replica_stops_after_the_demotion_and_its_notifications(world, case):
     assert_restarted(world)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("failure", [f"monitor {DOES_NOT_RUN}", f"monitor {RUNS}", "demote 1"])
 def test_replica_follows_a_primary_that_is_not_demoted_until_that_has_stopped(world, failure):
     """With the new parameters, the agent may find no server, or another one."""
@@ -101,6 +102,7 @@ def test_replica_follows_a_primary_that_is_not_demoted_until_that_has_stopped(wo
     assert_restarted(world)
 
 
+@pytest.mark.tier("all")
 def test_guard_keeps_the_old_parameters_for_the_stop(world):
     inherit(world, restarted=("node1", "node2"))
     play(world, "aisctl maintenance off --no-wait")
@@ -111,7 +113,7 @@ def test_guard_keeps_the_old_parameters_for_the_stop(world):
         assert [one.env[FIXED] for one in resources if isinstance(one, StopCommand)] == ["1"]
 
 
-@pytest.mark.tier("all", after=2)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("action", ["pre-demote", "demote", "post-demote", "pre-stop"])
 @pytest.mark.parametrize("event", ["restart-daemon node1", "aisctl maintenance on"])
 def test_interrupted_stop_is_completed(world, event, action):
@@ -123,6 +125,7 @@ def test_interrupted_stop_is_completed(world, event, action):
     assert_restarted(world)
 
 
+@pytest.mark.tier("all")
 def test_dependent_stops_before_the_demotion(world):
     play(world, "service web: run = server; with = db; after = db")
     inherit(world)

@@ -41,6 +41,7 @@ def assert_waits_for_node1(cluster, *remedy):
     assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("agent", ["redis", variant("mariadb")])
 @pytest.mark.parametrize("moment", ["before the demotion", "in the wait"])
 def test_rename_during_a_shutdown(agent, moment):
@@ -53,6 +54,7 @@ def test_rename_during_a_shutdown(agent, moment):
         assert_waits_for_node1(cluster, "power-off node1", "power-on node1")
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("agent", ["redis", variant("mariadb")])
 @pytest.mark.parametrize("interrupt", [rename, blackout])
 @pytest.mark.parametrize("moment", ["before the demotion", "in the wait"])
@@ -66,6 +68,7 @@ def test_interrupted_standby(agent, interrupt, moment):
         assert_waits_for_node1(cluster, "aisctl node unstandby node1 --no-wait")
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("agent", ["redis", variant("mariadb")])
 def test_edit_that_takes_the_primarys_node_from_the_service(agent):
     with databases(3, agent, lines=("every = 2s", "nodes = node1 node2")) as cluster:
@@ -77,6 +80,7 @@ def test_edit_that_takes_the_primarys_node_from_the_service(agent):
         assert_waits_for_node1(cluster, APPLY)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("agent", ["redis", variant("mariadb")])
 def test_edit_hands_over_to_a_replica_that_keeps_up(agent):
     with databases(3, agent, lines=("every = 2s", "nodes = node1 node2")) as cluster:
@@ -98,6 +102,7 @@ def test_restarted_replica_that_has_received_the_last_writes_needs_no_other():
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 def test_replicas_take_over_if_the_primarys_node_does_not_return_from_a_power_failure():
     with databases(3, "redis") as cluster:
         cluster.play("power-off node1", "power-off node2", "power-off node3", "run 3")

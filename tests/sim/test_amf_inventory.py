@@ -112,6 +112,7 @@ def test_every_node_prints_the_wait_and_its_advice_ends_it(owner):
     assert_disk_moves_only_after_maintenance(cluster)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("names", ["alpha", "beta", "alpha beta"])
 def test_wait_outlasts_daemon_restarts(names):
     cluster = started(with_step_in("a"), **PAIR)

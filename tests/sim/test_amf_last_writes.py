@@ -52,7 +52,7 @@ def begin_shutdown(cluster, name="node1"):
 # After a loss.
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("is_parallel", [False, True])
 @pytest.mark.parametrize("event", ["power-off node1", "shut-down node1"])
 def test_lock_on_the_replica_delays_the_failover_and_loses_no_row(event, is_parallel):
@@ -247,7 +247,7 @@ def test_replica_that_did_not_answer_is_compared_with_the_last_position_later(ag
         assert cluster.wait_for_primary(5) == "node2"
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("agent", AGENTS)
 def test_primary_that_loses_power_during_its_wait_is_still_awaited(agent):
     with databases(2, agent) as cluster:
@@ -262,6 +262,7 @@ def test_primary_that_loses_power_during_its_wait_is_still_awaited(agent):
         assert cluster.wait_for_primary() == "node1"
 
 
+@pytest.mark.tier("all")
 def test_shutdown_of_all_nodes_gives_the_replica_the_last_writes():
     with databases(3, "redis") as cluster:
         fall_behind(cluster, rows=260, rate=10)
@@ -271,6 +272,7 @@ def test_shutdown_of_all_nodes_gives_the_replica_the_last_writes():
         assert not cluster.lost_rows("node2")
 
 
+@pytest.mark.tier("all")
 def test_wait_does_not_outlast_the_lease():
     with databases(3, "redis", is_fenced=False) as cluster:
         cluster["node3"].receive_rate = 10
@@ -313,6 +315,7 @@ def test_shutdown_outlasts_a_few_failed_queries(agent):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("agent", AGENTS)
 def test_shutdown_without_an_answer_leaves_a_replica_stale_that_lacks_an_earlier_one(agent):
     with databases(2, agent) as cluster:
@@ -347,6 +350,7 @@ def test_move_without_a_last_position_leaves_no_row_on_the_old_primary(fault, co
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("agent", AGENTS)
 def test_move_to_a_level_replica_outlasts_the_old_primarys_daemon(agent):
     with databases(2, agent) as cluster:
@@ -355,6 +359,7 @@ def test_move_to_a_level_replica_outlasts_the_old_primarys_daemon(agent):
         assert cluster.primary == "node2"
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("agent", AGENTS)
 def test_last_position_outlasts_a_rename(agent):
     with databases(3, agent) as cluster:

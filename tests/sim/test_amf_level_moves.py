@@ -68,6 +68,7 @@ def test_healthy_service_moves_under_a_writer(agent, line, count):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all", after=1)
 @agents
 @commands
 @pytest.mark.parametrize("link", [Link.REFUSED, Link.SILENT])
@@ -80,6 +81,7 @@ def test_move_to_a_replica_with_a_broken_link_is_refused(agent, line, link, dela
         assert_refused(cluster, line, "node2")
 
 
+@pytest.mark.tier("all", after=1)
 @commands
 def test_move_to_a_rebooted_replica_that_cannot_connect_is_refused(line):
     with databases() as cluster:
@@ -123,7 +125,7 @@ def with_backlog(cluster, seconds):
     cluster.start_writer(10)
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @commands
 def test_primary_serves_until_the_replica_has_applied_its_backlog(line):
     with databases() as cluster:
@@ -250,6 +252,7 @@ def test_standby_passes_over_a_replica_that_does_not_follow(agent, delay):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 def test_standby_without_a_replica_stops_the_service():
     with databases(3) as cluster:
         cluster.aisctl("node standby node2")
@@ -268,6 +271,7 @@ def away_from_home(cluster):
     cluster.start_writer(10)
 
 
+@pytest.mark.tier("all")
 def test_failback_waits_until_the_target_is_nearly_level():
     with databases(lines=FAILBACK) as cluster:
         away_from_home(cluster)
@@ -299,6 +303,7 @@ def test_failback_that_has_gone_back_is_not_repeated_at_once():
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 def test_primary_that_fails_too_often_is_not_held():
     with databases(lines=("every = 2s", "migration_threshold = 1")) as cluster:
         cluster.start_writer()
@@ -307,7 +312,7 @@ def test_primary_that_fails_too_often_is_not_held():
         assert not cluster.lost_rows()
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @agents
 @pytest.mark.parametrize("line", ["service restart db --rolling", "node standby node1 --rolling"])
 def test_rolling_commands_move_the_primary(agent, line):
@@ -319,6 +324,7 @@ def test_rolling_commands_move_the_primary(agent, line):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("count", [2, 3])
 def test_what_if_names_the_target_of_a_standby(count):
     with databases(count) as cluster:

@@ -41,7 +41,7 @@ def outcomes(scenario):
     return found
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("at", ["beta", "gamma"])
 def test_service_never_runs_twice_if_its_daemon_pauses_as_maintenance_ends(at):
     def scenario(moment):
@@ -148,6 +148,7 @@ def warming_up():
     return cluster
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("interruption", ["start timeout", "kill", "upgrade", "reload"])
 def test_program_that_is_still_starting_keeps_running_in_maintenance(interruption):
     cluster = warming_up()

@@ -44,6 +44,7 @@ def work(count):
     return counted
 
 
+@pytest.mark.tier("all")
 @pytest.mark.timeout(400)
 def test_no_function_does_quadratic_work():
     """Four times as many services cause 16 times the work in a function that scans them on each input."""
@@ -163,6 +164,7 @@ def test_stopped_services_stay_stopped_after_a_restart_of_all_nodes():
     assert cluster.engine().table.admin == before
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("excess", [0, 1])
 @pytest.mark.parametrize(("text", "tested"), [(services, SERVICES_TESTED), (addresses, ADDRESSES_TESTED)])
 def test_more_than_tested_causes_a_warning(text, tested, excess):

@@ -42,6 +42,7 @@ def assert_waits_for_alpha(cluster):
     assert cluster.runs("files", "beta", within=2)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("sources", [(DISK, DISK, DISK), (DISK, NFS, NFS), (NFS, NFS, UNKNOWN)])
 def test_one_report_of_a_disk_makes_the_takeover_wait(sources):
     cluster = started(*sources)

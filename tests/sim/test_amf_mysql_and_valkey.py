@@ -82,6 +82,7 @@ def with_mysql(*lines):
         yield cluster, log
 
 
+@pytest.mark.tier("all")
 def test_valkey_replica_that_receives_nothing_gets_no_move():
     with databases(agent="valkey") as cluster:
         cluster.start_writer()
@@ -93,6 +94,7 @@ def test_valkey_replica_that_receives_nothing_gets_no_move():
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("agent", ["valkey", "mysql"])
 def test_positions_are_ignored_beside_the_previous_release(agent):
     with databases(agent=agent) as cluster:
@@ -113,6 +115,7 @@ def test_positions_are_ignored_beside_the_previous_release(agent):
         assert cluster.wait(lambda: active(cluster) == ["node1"])
 
 
+@pytest.mark.tier("all")
 def test_mysql_moves_to_a_level_replica():
     with with_mysql() as (cluster, _):
         assert cluster.aisctl("service move db node2").status == 0
@@ -120,6 +123,7 @@ def test_mysql_moves_to_a_level_replica():
         assert cluster.health().state is Health.HEALTHY
 
 
+@pytest.mark.tier("all")
 def test_mysql_replica_that_receives_nothing_gets_no_move_but_a_failover():
     with with_mysql() as (cluster, log):
         log.blocked_at = cluster.now

@@ -68,6 +68,7 @@ PLANNED = {
 IN_CI = ("move", "replace", "remove")
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("restarts_daemon", [False, True])
 @pytest.mark.parametrize("step", [step if step in IN_CI else variant(step) for step in PLANNED])
 def test_planned_stop_kills_nothing(step, restarts_daemon):
@@ -115,6 +116,7 @@ def test_status_names_the_stop_and_the_units_check_does_not_end_it():
     assert unit.kills == 0
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("line", "own_timeout", "seconds"), [("", "50s", 50), ("", "5s", DEFAULT_STOP), ("stop = 10s", "50s", 10)]
 )
@@ -129,6 +131,7 @@ def test_hung_unit_is_killed_at_the_timeout_that_applies(line, own_timeout, seco
 AFTER_PROGRAM = "service db {\n run = /bin/other\n unit = db.service\n}\n"
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("is_moving", [False, True])
 @pytest.mark.parametrize(
     "text",
@@ -161,6 +164,7 @@ def test_dead_link_keeps_the_default_timeout():
     assert unit.kills == 1
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("has_failed", [False, True])
 @pytest.mark.parametrize(
     ("lines_of_other", "lines_of_db", "operation"),

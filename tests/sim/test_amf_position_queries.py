@@ -24,6 +24,7 @@ def record_answers(unit):
     return answers
 
 
+@pytest.mark.tier("all", after=1)
 @each_agent
 def test_server_is_asked_every_two_seconds_whatever_the_monitors_interval(agent):
     with databases(2, agent, lines=["every = 60s"]) as cluster:
@@ -35,7 +36,7 @@ def test_server_is_asked_every_two_seconds_whatever_the_monitors_interval(agent)
         assert unit_on(cluster, "node2").position.state.is_following
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @each_agent
 @pytest.mark.parametrize("fault", [("query_error", "no access"), ("query_time", inf)], ids=["fails", "hangs"])
 def test_query_without_an_answer_restarts_nothing(agent, fault):
@@ -55,6 +56,7 @@ def test_query_without_an_answer_restarts_nothing(agent, fault):
         assert (cluster.primary, cluster.current()) == ("node1", ["node1", "node2"])
 
 
+@pytest.mark.tier("all")
 def test_hung_queries_do_not_pile_up_and_each_request_gets_an_answer():
     with databases() as cluster:
         unit, server = unit_on(cluster, "node2"), cluster["node2"]
@@ -114,6 +116,7 @@ def test_problem_shows_no_password():
         assert unit_on(cluster, "node2").position.answer.problem.endswith("(not shown) is wrong")
 
 
+@pytest.mark.tier("all")
 def test_stopped_server_has_no_position_and_is_not_asked():
     with databases() as cluster:
         cluster["node2"].query_time = inf
@@ -125,6 +128,7 @@ def test_stopped_server_has_no_position_and_is_not_asked():
         assert (unit.position.state, unit.position.answer.problem, answers) == (None, "", [])
 
 
+@pytest.mark.tier("all")
 def test_new_daemon_sees_the_same_run_of_the_server():
     with databases() as cluster:
         before = unit_on(cluster, "node2").position.state

@@ -37,6 +37,7 @@ def lose_primary(world, agent="mysql", end="power-off node1"):
     play(world, end, "until node2 post-demote", f"run {TIMEOUT + 10}")
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("end", ["power-off node1", variant("aisctl service move db node2 --no-wait")])
 def test_promotion_waits_for_a_repetition_that_ends(world, end):
     lose_primary(world, end=end)
@@ -61,7 +62,7 @@ def test_status_names_the_wait_and_its_command_ends_it(world):
     assert "promote" in calls(world)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_no_number_of_timeouts_gives_up_the_relay_log(world):
     lose_primary(world)
     play(world, f"run {15 * TIMEOUT}")
@@ -69,7 +70,7 @@ def test_no_number_of_timeouts_gives_up_the_relay_log(world):
     assert "promote" not in calls(world)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_stop_waits_for_one_attempt_at_most(world):
     lose_primary(world)
     play(world, "aisctl service stop db --no-wait", f"run {TIMEOUT}")
@@ -84,7 +85,7 @@ def test_action_of_another_agent_is_not_repeated(world):
     assert "promote" in calls(world)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("backlog", "gain"), [(0, 0), (1, 0), (0, 1)])
 def test_replica_that_has_applied_all_is_promoted_although_no_attempt_ends(world, backlog, gain):
     """The real agent never ends the action beside MySQL 8.0.26, nor a repetition beside any server."""

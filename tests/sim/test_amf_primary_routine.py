@@ -37,6 +37,7 @@ def roll_back_a_move(cluster):
     assert cluster.aisctl("service move db node2").status == 1
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("agent", ["mariadb", variant("redis")])
 @pytest.mark.parametrize("act", [restart, restart_in_maintenance, roll_back_a_move])
 def test_hook_runs_once_for_each_start_or_promotion_of_the_primary(agent, act):
@@ -49,6 +50,7 @@ def test_hook_runs_once_for_each_start_or_promotion_of_the_primary(agent, act):
         assert hook_runs(cluster) == [1, 1]
 
 
+@pytest.mark.tier("all")
 def test_restart_of_a_replica_or_of_another_service_runs_no_hook():
     with databases(lines=("every = 2s", HOOK)) as cluster:
         cluster.world.services["web"] = ["run = /bin/web", HOOK]
@@ -59,6 +61,7 @@ def test_restart_of_a_replica_or_of_another_service_runs_no_hook():
         assert (len(hook_runs(cluster)), len(hook_runs(cluster, "web"))) == (1, 1)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("nodes", "is_announced"), [("node2 node3", True), ("node1 node3", False)])
 def test_preview_advises_a_move_before_the_primary_leaves_nodes(nodes, is_announced):
     with databases(3) as cluster:

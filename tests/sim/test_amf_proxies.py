@@ -119,6 +119,7 @@ def crash(cluster, handle):
     cluster.pass_time(70)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("more", ["", "saAmfCompCapability = non_preinstantiable"])
 def test_standby_takes_over_only_after_a_new_proxy_has_cleaned_up(more):
     cluster = started(f"{more}\nsaAmfCompRecoveryOnError = component_failover")
@@ -144,6 +145,7 @@ def test_new_proxy_restarts_the_component_in_place_by_default(pair):
     assert beta.take_callbacks() == []
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("is_first", [False, True], ids=["during the move", "before the move"])
 def test_move_waits_for_the_component_of_a_crashed_proxy(pair, is_first):
     cluster, alpha, beta = pair
@@ -159,6 +161,7 @@ def test_move_waits_for_the_component_of_a_crashed_proxy(pair, is_first):
     assert (alpha.take_callbacks()[0], beta.take_callbacks()) == ("PROXIED_CLEANUP", ["ACTIVE"])
 
 
+@pytest.mark.tier("all")
 def test_node_whose_proxy_has_crashed_can_shut_down(pair):
     cluster, alpha, beta = pair
     crash(cluster, alpha)
@@ -273,6 +276,7 @@ def test_external_component_keeps_its_role_when_a_reload_changes_it():
     assert cluster.engine().table.actives(1)
 
 
+@pytest.mark.tier("all")
 def test_reload_is_finished_by_the_next_proxy(pair):
     cluster, alpha, beta = pair
     alpha.hangs = True

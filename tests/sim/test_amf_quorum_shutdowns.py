@@ -136,6 +136,7 @@ def test_all_nodes_shut_down_and_come_back(order, gap, keys):
     cluster.assert_no_harm()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("needs", [SAVE_TIME, 150.0])
 @pytest.mark.parametrize("together", [True, variant(False)])
 def test_idle_nodes_wait_for_a_planned_stop(needs, together):
@@ -211,6 +212,7 @@ def test_node_that_returns_ends_the_wait_of_a_voter_without_amf_conf():
     cluster.assert_no_harm()
 
 
+@pytest.mark.tier("all")
 def test_services_stop_in_order_across_the_leaving_and_staying_nodes():
     cluster = Servers(DB + SHOP, nodes=4, shop_needs=HANDOVER_WAIT_MAX + 10)
     shop = cluster.unit("gamma", "shop")
@@ -243,6 +245,7 @@ def test_amf_aware_programs_are_terminated():
     last_vote.check(cluster.history)
 
 
+@pytest.mark.tier("all")
 def test_wait_lasts_while_a_callback_is_within_its_timeout():
     cluster = Failover(SLOW_CALLBACKS).start()
     assert cluster.runs("server", "alpha")
@@ -259,6 +262,7 @@ def test_wait_lasts_while_a_callback_is_within_its_timeout():
     last_vote.check(cluster.history)
 
 
+@pytest.mark.tier("all")
 def test_wait_lasts_through_stops_that_are_too_short_to_be_reported(monkeypatch):
     monkeypatch.setattr(vote_wait, "HANDOVER_WAIT_MAX", 3.0)
     names = [f"link{number}" for number in range(10)]
@@ -400,6 +404,7 @@ def test_power_cut_of_the_waiting_node_stops_the_services_by_their_lease(keys):
     assert not cluster.fence_devices.switched
 
 
+@pytest.mark.tier("all", after=1)
 @fencing
 @pytest.mark.parametrize("fault", ["power cut", "partition", "daemon crash"])
 def test_wait_ends_when_quorum_is_gone(fault, keys):
@@ -415,7 +420,7 @@ def test_wait_ends_when_quorum_is_gone(fault, keys):
     assert not cluster.fence_devices.switched
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @fencing
 @pytest.mark.parametrize("lost", ["gamma", "delta"])
 def test_lost_member_ends_the_wait_only_for_its_services(lost, keys):
@@ -444,10 +449,10 @@ def test_lost_peer_makes_a_running_shutdown_wait(keys):
     assert not cluster.starts()
 
 
+@pytest.mark.tier("all")
 @fencing
 @pytest.mark.parametrize("where", ["alpha", "beta"])
 @pytest.mark.parametrize("is_dependent", [False, True])
-@pytest.mark.tier("all", after=2)
 def test_failed_stop_ends_the_wait_only_for_its_service(is_dependent, where, keys):
     bad = service("bad", "agent = ocf:sim:App", "stop = 2s", f"nodes = {where}", "after = db" * is_dependent)
     cluster = Servers(DB + bad, keys=keys, needs=80.0)
@@ -471,6 +476,7 @@ def test_failed_stop_gets_no_node_fenced_for_members_that_are_leaving():
     assert not cluster.db.kills
 
 
+@pytest.mark.tier("all")
 def test_wait_ends_with_the_timeout_of_a_stop_that_hangs():
     cluster = Servers(needs=1000.0)
     cluster.db.stop_timeout = "45s"
@@ -521,6 +527,7 @@ def test_shutdown_waits_through_a_slow_synchronisation(monkeypatch):
     cluster.assert_no_harm()
 
 
+@pytest.mark.tier("all")
 def test_wait_does_not_outlast_an_endless_synchronisation(monkeypatch):
     monkeypatch.setattr(vote_wait, "SYNC_WAIT_MAX", 4.0)
     monkeypatch.setattr(vote_wait, "HANDOVER_WAIT_MAX", 3.0)
@@ -566,6 +573,7 @@ def stop_device(cluster, name):
     cluster.pass_time(DEVICE.timeout / 1000 + 1)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("gap", [0.0, 3.0, variant(0.02), variant(2 * SAVE_TIME)])
 @pytest.mark.parametrize("step", [1, -1], ids=["active-first", "active-last"])
 @pytest.mark.parametrize("nodes", [2, 4])
@@ -668,6 +676,7 @@ def test_dependent_stops_first_if_the_wait_for_a_commit_begins_during_a_reload()
     cluster.assert_no_harm()
 
 
+@pytest.mark.tier("all")
 def test_services_stop_in_order_if_the_awaited_commit_does_not_come(monkeypatch):
     cluster = shrunk_to_a_pair()
     monkeypatch.setattr(changes, "is_stored", lambda *_: False)
@@ -677,6 +686,7 @@ def test_services_stop_in_order_if_the_awaited_commit_does_not_come(monkeypatch)
     assert not cluster.active()
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("event", ["leave", "power_off", "reload"])
 def test_wait_for_a_commit_ends_whatever_happens_to_the_peer(event):
     cluster = shrunk_to_a_pair()

@@ -19,7 +19,7 @@ def let_favourite_lag(cluster):
     assert "node2" in cluster.current()
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("query_time", [0, 3])
 @pytest.mark.parametrize("end", ["power-off node1", "crash node1 db"])
 def test_most_advanced_replica_wins_against_a_higher_score(end, query_time):
@@ -31,12 +31,14 @@ def test_most_advanced_replica_wins_against_a_higher_score(end, query_time):
         assert not cluster.lost_rows()
 
 
+@pytest.mark.tier("all")
 def test_score_decides_between_level_replicas():
     with databases(3, "redis") as cluster:
         cluster.play("score node3 1000", "run 3", "power-off node1")
         assert cluster.wait_for_primary() == "node3"
 
 
+@pytest.mark.tier("all")
 def test_replica_that_does_not_answer_only_delays_the_failover():
     with databases(3, "redis") as cluster:
         cluster.play("score node2 1000", "run 3")
@@ -45,6 +47,7 @@ def test_replica_that_does_not_answer_only_delays_the_failover():
         assert cluster.wait_for_primary(25) == "node2"
 
 
+@pytest.mark.tier("all")
 def test_score_decides_beside_the_previous_release():
     with databases(3, "redis") as cluster:
         cluster.world.node("node3").is_previous_release = True

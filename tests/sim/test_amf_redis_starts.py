@@ -40,6 +40,7 @@ RESTARTS = {
 }
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("restart", RESTARTS)
 def test_last_primary_wins_against_a_restarted_replica_with_a_higher_score(restart):
     with databases(2, "redis") as cluster:

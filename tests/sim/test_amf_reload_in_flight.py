@@ -148,6 +148,7 @@ def test_cluster_starts(monkeypatch, kind):
     assert len(cluster.running("web")) == 1
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("kind", ["Hello", "Go", "ReleaseNode", "TableChecksum"])
 def test_service_fails_over(monkeypatch, kind):
     cluster, interception = running(monkeypatch, getattr(messages, kind), 3)

@@ -57,7 +57,7 @@ def events(cluster, since):
     return [(one.incarnation[0], one.event) for one in records if one.event in ("runs", "ended", "demoted")]
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("apply", "names"),
     [

@@ -83,6 +83,7 @@ def reboot(cluster, *names):
     cluster.pass_time(3 * SETTLING)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("texts", [[PG], [WEB, PG], [service(name, "pgsql port=2") for name in ("db", "pg")]])
 def test_renamed_service_promotes_no_stale_replica(texts):
     cluster, primary, replica = started()
@@ -103,6 +104,7 @@ def test_rollback_of_a_rename_finds_the_newest_record():
     assert_waits_for(cluster, new)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("texts", [[COPY], [WEB, RENAMED_COPY], [PG.replace("heartbeat", "local")]])
 def test_copied_agent_promotes_no_stale_replica(texts):
     cluster, primary, replica = started()
@@ -113,6 +115,7 @@ def test_copied_agent_promotes_no_stale_replica(texts):
     assert_operator_chooses(cluster, name, replica)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("text", [COPY, RENAMED_COPY], ids=["copy", "renamed"])
 def test_primary_keeps_its_role_under_a_copied_agent(text):
     cluster, _, primary = started()
@@ -166,6 +169,7 @@ def test_power_loss_after_each_write_of_a_change_of_the_agent(has_primary):
     assert 4 < writes < 99
 
 
+@pytest.mark.tier("all")
 def test_operator_chooses_after_an_unclear_edit_and_after_each_rollback():
     cluster, _, replica = started()
     for name, port in (("pg", 2), ("db", 1), ("pg", 2)):
@@ -204,6 +208,7 @@ def test_replica_that_misses_a_rename_deferred_by_maintenance_is_stale():
     assert_waits_for(cluster, primary)
 
 
+@pytest.mark.tier("all")
 def test_node_that_returns_with_the_old_name_and_record_is_not_promoted():
     cluster, primary, replica = started(3)
     cluster.node(replica).power_off()
@@ -241,6 +246,7 @@ def without_descriptions():
     return patch.object(data_updates, "assign_records", lambda table, time: None)
 
 
+@pytest.mark.tier("all")
 def test_rename_is_refused_while_an_absent_node_has_an_undescribed_record():
     with without_descriptions():
         cluster, _, _ = started(3)
@@ -270,6 +276,7 @@ def test_rename_by_a_restart_with_undescribed_records_is_unclear():
     assert_operator_chooses(cluster, "pg", replica)
 
 
+@pytest.mark.tier("all")
 def test_downgrade_after_a_rename_demotes_no_primary():
     cluster, _, _ = started(3)
     edit(cluster, PG)
@@ -304,6 +311,7 @@ def test_leftover_primary_counts_when_a_stopped_service_is_given_its_data():
     assert table.replica_record(table.cluster.groups[0]).current == {NAMES.index(primary) + 1}
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("in_one_edit", [False, True])
 def test_unreplicated_service_with_a_former_name_has_its_own_attributes(in_one_edit):
     cluster, _, _ = started()

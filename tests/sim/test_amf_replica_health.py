@@ -39,6 +39,7 @@ def status(cluster):
     return cluster.health().services[0]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("stages", [["overdue"], ["overdue", "timed out"]])
 def test_replica_that_cannot_reach_the_new_primary_is_no_target(actions, stages):
     cluster, old, new = pair(DB.replace("standby", "timeouts = notify=15s\nstandby"))
@@ -81,6 +82,7 @@ def test_negative_score_is_the_verdict_of_the_agent_and_names_the_log():
     assert [row.note for row in cluster.what_if(primary)] == ["nobody"]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("is_current", [True, False])
 def test_primary_that_fails_to_restart_is_replaced_or_named(actions, is_current):
     cluster, primary, replica = pair()

@@ -117,6 +117,7 @@ def test_database_moves_together_with_its_dependency(monkeypatch, act):
     assert promoted(database.cluster) == ["beta"]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("act", ["change", "stop"])
 def test_replica_follows_a_primary_whose_node_has_left_the_service(monkeypatch, act):
     database = Database(monkeypatch, kind="three")
@@ -148,6 +149,7 @@ def test_replica_restarts_beside_a_dependent(monkeypatch, act):
     assert database.current == {"alpha", "beta"}
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("stuck", ["alpha", "gamma"])
 def test_start_does_not_wait_beside_a_stuck_replica(monkeypatch, stuck):
     database = Database(monkeypatch, kind="three", demote=1)
@@ -180,6 +182,7 @@ ACTS = {
 }
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("kind", ["fenced", variant("three")])
 @pytest.mark.parametrize("act", ACTS)
 def test_replica_stops_after_the_demotion(monkeypatch, act, kind):
@@ -194,6 +197,7 @@ def test_replica_stops_after_the_demotion(monkeypatch, act, kind):
     assert promoted(database.cluster) == (["alpha"] if act.startswith(("restart", "change")) else [])
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("act", ["stop", "restart", "change", "removal", "stop of a dependency"])
 def test_shutdown_of_a_replica_waits_for_a_demotion(monkeypatch, act):
     text, begin = ACTS[act]
@@ -231,6 +235,7 @@ def test_daemon_restarts_during_the_demotion(monkeypatch, node):
     assert database.current == {"alpha", "beta"}
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("act", ["standby", "shutdown", "restart", "crash during the demotion"])
 def test_replica_that_stopped_before_the_demotion_is_stale(monkeypatch, act):
     database = Database(monkeypatch)
@@ -256,6 +261,7 @@ def test_replica_that_stopped_before_the_demotion_is_stale(monkeypatch, act):
     assert database.current == {"alpha", "beta"}
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("act", ["stop", "restart", "change", "removal"])
 @pytest.mark.parametrize("fault", ["failed demotion", variant("stuck dependent"), variant("lost quorum")])
 def test_replica_does_not_wait_for_a_demotion_that_cannot_happen(monkeypatch, act, fault):
@@ -275,6 +281,7 @@ def test_replica_does_not_wait_for_a_demotion_that_cannot_happen(monkeypatch, ac
     assert promoted(cluster) == ["alpha"]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("moment", ["promote", "start of the replica"])
 def test_target_of_a_move_shuts_down_before_its_replica_follows(monkeypatch, moment):
     database = Database(monkeypatch, DB.replace("demote=", "promote=20s demote="), demote=1)

@@ -124,18 +124,21 @@ def restored_after_failover(restore, lost=()):
     return database, new
 
 
+@pytest.mark.tier("all")
 def test_restore_keeps_what_the_nodes_know_of_their_replicas():
     database, new = restored_after_failover(restored_attributes)
     database.recover()
     assert database.primaries == [new]
 
 
+@pytest.mark.tier("all")
 def test_rows_are_lost_if_the_record_of_the_backup_is_restored():
     database, _ = restored_after_failover(lambda own, saved, replicated, time: saved)
     with pytest.raises(RowsLostError):
         database.recover()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("lost", [(0, 1), (1,)])
 def test_operator_chooses_the_replica_if_a_restored_node_has_lost_its_record(lost):
     database, new = restored_after_failover(restored_attributes, lost)

@@ -98,6 +98,7 @@ def test_every_copy_of_a_dependent_restarts():
     assert cluster.starts() == {"db": 1, "app": 2}
 
 
+@pytest.mark.tier("all")
 def test_only_the_primary_passes_its_restart_on():
     cluster = Watched(service("db", "alpha beta", steps=REPLICAS) + NEAR + FAR)
     (primary,) = promoted(cluster)
@@ -149,6 +150,7 @@ INTERRUPTIONS = {
 }
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("interruption", INTERRUPTIONS)
 def test_interruption_after_a_restart_causes_no_other(interruption):
     cluster = Watched(nodes=3)
@@ -158,7 +160,7 @@ def test_interruption_after_a_restart_causes_no_other(interruption):
     assert cluster.starts(6) - Counter(["added"]) == ALL_ONCE
 
 
-@pytest.mark.tier("all", after=5)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("interruption", INTERRUPTIONS)
 @pytest.mark.parametrize("delay", [-0.1, -0.8, 0, 0.003, 0.01, 0.03, 0.06])
 def test_interrupted_restart_is_completed(interruption, delay):

@@ -57,6 +57,7 @@ def test_unrelated_steps_start_after_all_daemons_have_restarted(how, note):
     assert mounted_on(cluster) == ["alpha"]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("note", NOTES)
 def test_moved_disk_waits_after_all_daemons_have_restarted(note):
     cluster, _ = with_leftover_disk("mount = UUID=1 /srv")
@@ -136,6 +137,7 @@ def test_disk_of_two_services_is_mounted_once_after_its_holder_restarts(edit, no
     assert mounted_on(cluster)
 
 
+@pytest.mark.tier("all")
 def test_moved_disk_waits_for_a_lost_node_that_has_reported_it():
     cluster = Failover(service_on("a", "alpha", MOUNT) + service_on("b", "beta gamma"), 3).start()
     assert cluster.runs("a", "alpha")
@@ -152,6 +154,7 @@ def test_moved_disk_waits_for_a_lost_node_that_has_reported_it():
     assert cluster.wait(lambda: cluster.running("b"), 20), cluster.why("b", "beta")
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("change", "end"), [("reload", "return"), ("restart", "confirm-off")])
 def test_former_host_of_a_disk_outlasts_restarts_until_it_has_let_go(change, end):
     cluster = Failover(service_on("a", "alpha", MOUNT) + service_on("b", "beta gamma"), 3)

@@ -92,6 +92,7 @@ def test_last_result_of_an_elector_that_stops_slowly_is_no_claim(keeps_claiming)
     assert keeps_claiming or sent(cluster) == alerts
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("order", ["", "after = elector"])
 @pytest.mark.parametrize("act", ["standby", "shutdown", "power"])
 def test_leaders_node_leaves_before_another_is_elected(act, order):

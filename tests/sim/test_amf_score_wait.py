@@ -79,6 +79,7 @@ def test_any_agent_gets_a_minute(world):
     assert follow(world, promote("node2")) == ("node2",)
 
 
+@pytest.mark.tier("all")
 def test_minute_begins_when_the_last_current_replica_has_started(world):
     play(world, f"service db: agent = {OTHER_AGENT}; standby = all; start = 5min", "nodes 2")
     play(world, "score node1 none", "score node2 none", "slow node2 start 90", "run 85")
@@ -89,6 +90,7 @@ def test_minute_begins_when_the_last_current_replica_has_started(world):
     assert status(world).advice.may_lose_data
 
 
+@pytest.mark.tier("all")
 def test_stale_replica_with_a_score_is_named_but_not_offered(world):
     boot(world, 3, OTHER_AGENT, "score node1 10", "score node2 5", "score node3 none")
     play(world, "aisctl node standby node2", "settle", "aisctl service stop db", "score node1 -1")
@@ -98,6 +100,7 @@ def test_stale_replica_with_a_score_is_named_but_not_offered(world):
     assert ways_out(world) == [promote("node1"), promote("node3")]
 
 
+@pytest.mark.tier("all")
 def test_absent_stale_replica_of_another_agent_is_not_asked_for(world):
     boot(world, 3, OTHER_AGENT, "score node1 10", "score node2 none")
     play(world, "shut-down node3", "settle", "aisctl service stop db", "score node1 -1")
@@ -105,6 +108,7 @@ def test_absent_stale_replica_of_another_agent_is_not_asked_for(world):
     assert ways_out(world) == [promote("node1"), promote("node2")]
 
 
+@pytest.mark.tier("all")
 def test_missing_score_of_another_agent_is_not_overridden(world):
     boot(world, 2, OTHER_AGENT)
     play(world, "shut-down node1", "settle", "score node2 none", "power-off node2", "run 1")
@@ -119,6 +123,7 @@ def test_several_primaries_get_no_command_that_would_be_refused(world):
     assert ways_out(world) == [(Act.REMOVE_CAUSE, "node1")]
 
 
+@pytest.mark.tier("all")
 def test_node_that_is_asked_for_after_an_orderly_shutdown_ends_the_wait(world):
     boot(world, 3)
     for name in "node1", "node2", "node3":
@@ -129,6 +134,7 @@ def test_node_that_is_asked_for_after_an_orderly_shutdown_ends_the_wait(world):
     assert status(world).active
 
 
+@pytest.mark.tier("all")
 def test_simulated_operator_follows_the_advice():
     steps = "8 destroy 1\n8 unplug 2\n8 unplug 3\n"
     outcome = run(parse(f"seed 1\nnodes 1 2 3\ninit fence=1 database=1 writer=1\nheal 20\n{steps}"))

@@ -68,6 +68,7 @@ def test_operator_can_overrule_the_refusal():
         assert db.promotions == [NEW]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.tier("ci")
 @pytest.mark.parametrize("event", [f"kill-daemon {NEW}", f"restart-daemon {NEW}"])
 def test_refusal_outlasts_the_daemon(event):
@@ -76,7 +77,7 @@ def test_refusal_outlasts_the_daemon(event):
         assert (db.attempts, db.current) == ([NEW], {OLD})
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("event", [f"kill-daemon {NEW}", f"restart-daemon {NEW}"])
 def test_refusal_that_no_daemon_has_seen_holds(event):
     with paf() as db:
@@ -84,14 +85,14 @@ def test_refusal_that_no_daemon_has_seen_holds(event):
         assert (db.promotions, db.current) == ([], {OLD})
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_refusal_outlasts_a_reboot():
     with paf() as db:
         db.do(f"score {OLD} -1", "run 20", f"power-off {NEW}", "run 20", f"power-on {NEW}", "run 60")
         assert db.attempts == [NEW]
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("count", "seconds"), [(2, 1), (2, 20), (3, 20)])
 def test_refusal_that_a_power_loss_has_kept_from_the_record_holds(count, seconds):
     with paf(count) as db:
@@ -103,6 +104,7 @@ def test_refusal_that_a_power_loss_has_kept_from_the_record_holds(count, seconds
         assert (db.promotions, db.losses) == ([OLD], [])
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.tier("ci")
 @pytest.mark.parametrize("count", [2, 3])
 @pytest.mark.parametrize(
@@ -122,7 +124,7 @@ def test_promotion_that_the_agent_accepts_needs_no_operator(events, count):
         assert not db.losses
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_refusal_holds_although_the_target_cannot_store_it():
     with paf() as db:
         db.world.node(NEW).disk.stall(inf)

@@ -121,6 +121,7 @@ def test_shutdown_just_after_a_join_is_announced(moment):
     assert cluster.reason(name, at="alpha") == "It has left cleanly."
 
 
+@pytest.mark.tier("all")
 def test_shutdown_waits_for_the_start_of_a_replica():
     cluster, primary, replica = with_starting_replica()
     cluster.node(replica).leave()
@@ -141,6 +142,7 @@ def test_shutdown_waits_for_a_hung_start_only_until_its_timeout():
     assert cluster.reason(replica, at=primary) == "It has left cleanly."
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("node", ["beta", variant("alpha")])
 def test_shutdown_waits_for_a_dependent(node):
     cluster = Slow(service("base", "alpha") + service("shop", node, "after = base"))
@@ -238,6 +240,7 @@ def test_failed_stop_ends_the_wait_for_other_actions():
 # Restarts of the daemon.
 
 
+@pytest.mark.tier("all")
 def test_restart_waits_for_the_start_of_a_replica():
     cluster, _, replica = with_starting_replica(seconds=20)
     cluster.node(replica).restart(away=0.3)
@@ -318,6 +321,7 @@ def runs_on_beta(cluster, names):
     return all(cluster.running(name, "App") == ["beta"] for name in names)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("act", ["standby", "shutdown", "move", "stop"])
 def test_chain_stops_from_its_end(act):
     cluster = chain()

@@ -64,6 +64,7 @@ def ends(cluster):
     return [one.at for one in records if isinstance(one, Notified) and one.event == "ended"]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("phase", [0.0, 0.5, 1.0, 1.5, 1.9])
 @pytest.mark.parametrize("keys", [{}, DURABLE], ids=["volatile", "durable"])
 def test_blocked_component_survives_the_loss_of_an_idle_node(keys, phase):
@@ -90,6 +91,7 @@ def test_blocked_component_survives_until_its_only_peer_is_fenced():
     assert (cluster.fence_devices.switched, ends(cluster)) == ([("2", "off")], [])
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("seconds", [0.55, 0.7, 1.0, 2.02, 3.0])
 def test_blocked_component_survives_the_pause_of_another_node(seconds):
     """The pause begins just before a callback, and causes no new ring."""
@@ -120,6 +122,7 @@ def with_missing_checkpoint(monkeypatch):
     return cluster
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("is_noticed", [True, False])
 def test_component_survives_the_wait_for_a_checkpoint_that_an_absent_node_has(monkeypatch, is_noticed):
     if not is_noticed:
@@ -198,6 +201,7 @@ def assert_continues(cluster):
     assert ends(cluster) == []
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("phase", [0.0, 0.7, 1.4])
 @pytest.mark.parametrize("is_held", [False, True], ids=["free", "held"])
 @pytest.mark.parametrize("keys", [{}, FENCE], ids=["lease", "fence"])
@@ -259,6 +263,7 @@ CALLS = {
 """For each service, a call that needs the other nodes."""
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("service", CALLS)
 @pytest.mark.parametrize("lacks", ["fence", "quorum"])
 def test_each_service_reports_the_wait_of_a_call(service, lacks):
@@ -297,6 +302,7 @@ def test_wait_of_an_ordinary_change_for_quorum_counts_as_a_standstill(service):
     assert engine.waited_until < executive.now - 5
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("is_noticed", [True, False])
 def test_blocked_component_survives_a_loss_of_quorum_within_its_lease(monkeypatch, is_noticed):
     if not is_noticed:
@@ -344,6 +350,7 @@ def test_missing_confirmation_counts_only_after_the_new_ring():
     assert cluster.wait(lambda: ends(cluster), PERIOD + 0.2)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("is_node_lost", [True, False])
 def test_check_command_of_an_aware_service_counts_only_while_the_ring_moves(is_node_lost):
     conf = f"""
@@ -396,7 +403,7 @@ def test_ring_without_quorum_does_not_stand_still():
     assert context.standstill_at < context.now - 1
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("interruption", ["reload", "power cut", "daemon restart", "lost peer"])
 def test_interrupted_wait_for_a_lock_in_doubt_kills_no_component(interruption):
     cluster = locking(5, FENCE)

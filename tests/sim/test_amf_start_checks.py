@@ -159,6 +159,7 @@ def test_finding_is_shown_until_the_repair(monkeypatch, text, check, cause):
     assert cluster.what_if("alpha")[0].note == "beta"
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("check", [hangs, agent_hangs, crashes])
 def test_check_without_a_result_warns_and_gets_no_second_one(monkeypatch, check):
     cluster = Checked(monkeypatch, AGENT, beta=check)
@@ -203,6 +204,7 @@ def durations(check):
         return seconds
 
 
+@pytest.mark.tier("all")
 def test_check_that_fails_or_hangs_delays_nothing():
     usual = durations(passes)
     for check in (fails, hangs, agent_hangs):

@@ -115,6 +115,7 @@ def test_maintenance_during_the_repeated_check_postpones_the_stop():
     assert not cluster.wait(lambda: unit.state != "active", 20)
 
 
+@pytest.mark.tier("all")
 def test_shutdown_of_a_dependency_waits_for_the_repeated_check():
     base = service("base", "run = /bin/base", "nodes = beta")
     app = db("nodes = alpha", "after = base", "check = /bin/check", "every = 10s", "fall = 12")
@@ -145,6 +146,7 @@ def test_dependent_of_a_crashed_node_keeps_the_default_timeout():
     assert cluster.wait(lambda: unit.kills, DEFAULT_STOP + 1)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("restarts_daemon", [False, True])
 def test_later_failure_makes_a_planned_stop_urgent(restarts_daemon):
     base = service("base", "run = /bin/base", "nodes = gamma beta", "migration_threshold = 1")
@@ -231,6 +233,7 @@ def health_of(cluster, name):
     return next(health for health in cluster.health().services if health.name == name)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kind", ["fails its check", variant("exits")])
 @pytest.mark.parametrize("work", ["restart", *map(variant, ("move", "standby", "edit"))])
 def test_failures_of_a_follower_neither_shorten_planned_work_nor_move_the_service(work, kind):
@@ -263,6 +266,7 @@ def test_follower_of_a_follower_waits_too():
     assert cluster.running("db", "unit") == cluster.running("web") == ["alpha"]
 
 
+@pytest.mark.tier("all")
 def test_waiting_followers_cost_no_work(monkeypatch):
     names = [f"web{number}" for number in range(10)]
     followers = "".join(service(name, "run = /bin/web", "with = db") for name in names)

@@ -112,6 +112,7 @@ def assert_others_fail_over(cluster):
     assert cluster.wait(lambda: cluster.running("ip", "address") == ["beta"], 5), cluster.why("ip", "beta")
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("fault", ["cut", "crash"])
 def test_released_node_that_returns_stuck_blocks_only_its_service(fault):
     cluster = released_while_stuck(fault)
@@ -138,6 +139,7 @@ def test_successor_of_a_stuck_unit_restarts_in_place():
     assert cluster.wait(lambda: cluster.running("db", "Database") == ["alpha", "beta"], 20), cluster.why("db")
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("moment", [variant("joined"), variant("sent"), "delivered"])
 @pytest.mark.parametrize("fault", [*map(variant, ["alpha", "beta", "guard", "reload"]), "alpha beta gamma"])
 def test_interrupted_return_of_a_stuck_node(fault, moment):

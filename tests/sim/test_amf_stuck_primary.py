@@ -34,6 +34,7 @@ def fail_to_stop(cluster, primary, fault="wedged"):
     return "beta" if primary == "alpha" else "alpha"
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("fault", ["wedged", "stuck"])
 def test_replica_that_was_away_from_a_stuck_primary_is_not_promoted(fault):
     # The failed stop of the second agent keeps the first from being demoted.

@@ -154,6 +154,7 @@ def test_successor_with_a_hung_disk_delays_no_other_replica():
         assert not db.losses
 
 
+@pytest.mark.tier("all")
 def test_version_of_a_lost_successor_does_not_outrank_the_primary_that_went_on():
     with database(3) as db:
         db.do(MOVE, f"until {NEW} pre-promote")

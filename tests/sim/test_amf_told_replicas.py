@@ -73,6 +73,7 @@ def test_daemon_restart_during_the_promotion_loses_no_write():
     moves.assert_nothing_is_lost_by_moving_to(moves.old)
 
 
+@pytest.mark.tier("all")
 def test_replica_that_starts_during_the_promotion_loses_no_write():
     moves = Moves(3, start=8.0)
     (late,) = moves.others
@@ -142,6 +143,7 @@ def told(monkeypatch):
     return Notifications(monkeypatch)
 
 
+@pytest.mark.tier("all")
 def test_failed_notification_is_repeated_with_a_back_off(told):
     cluster = told.start()
     told.move_without(told.third)
@@ -180,6 +182,7 @@ def test_what_was_told_outlasts_a_daemon_restart(told, who, status):
     assert events(cluster, begin) == []
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("scope", ["db", "cluster", "node"])
 def test_nothing_is_repeated_in_maintenance(told, scope):
     cluster = told.start()
@@ -217,6 +220,7 @@ def test_planned_move_waits_and_is_then_refused(told, command, recovers):
         assert events(cluster, begin) == []
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("operation", ["stop", "promotion"])
 def test_hung_repetition_holds_up_nothing(told, operation):
     cluster = told.start(DB.replace("standby", "timeouts = notify=90s\nstandby"))
@@ -232,6 +236,7 @@ def test_hung_repetition_holds_up_nothing(told, operation):
         assert cluster.wait(lambda: promoted(cluster) == [told.old], 2.0)
 
 
+@pytest.mark.tier("all")
 def test_crash_just_after_the_promotion_fails_over(told):
     cluster = told.start()
     told.move_without(told.old, told.third)
@@ -267,6 +272,7 @@ def start_without_views(told, monkeypatch):
         return told.start()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("in_maintenance", [False, True])
 def test_upgrade_restarts_notifies_and_degrades_nothing(told, monkeypatch, in_maintenance):
     """The `mysql` agent would reset a replica that follows to the position of the promotion."""
@@ -288,6 +294,7 @@ def test_upgrade_restarts_notifies_and_degrades_nothing(told, monkeypatch, in_ma
     assert events(cluster, begin) == []
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kind", ["usual", "missed", "in maintenance"])
 def test_first_promotion_after_an_upgrade_is_repeated_until_it_succeeds(told, monkeypatch, kind):
     cluster = start_without_views(told, monkeypatch)

@@ -318,6 +318,7 @@ def test_locks_of_a_leaving_node_are_held_until_its_services_have_stopped():
     assert "beta" not in cluster.running("db")
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("drawn", [402500, 402509])
 def test_comparing_configurations_does_not_split_the_ring(drawn):
     """Both nodes force a new ring, one just after the other."""
@@ -374,6 +375,7 @@ heal 20
 """
 
 
+@pytest.mark.tier("all")
 def test_nodes_that_each_deliver_only_their_own_report_in_a_split_do_not_both_become_active():
     history = run(parse(REGISTRATIONS_CROSS_A_SPLIT)).history
     roles = [one for one in history.records if isinstance(one, Notified) and one.event == "role"]

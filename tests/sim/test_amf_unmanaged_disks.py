@@ -97,6 +97,7 @@ def test_planned_moves_unmount_the_disk(uuids):
         assert cluster.mounted == [name]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     "leave",
     [
@@ -147,7 +148,7 @@ def test_start_waits_for_a_busy_disk(end):
     assert cluster.serves_on("beta")
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("then", ["nothing", "restart", "fix"])
 def test_failover_waits_for_a_confirmation(then):
     cluster = Installed().begin()
@@ -173,6 +174,7 @@ def test_failover_follows_a_fence():
     assert cluster.fence_devices.switched == [("alpha", "off")]
 
 
+@pytest.mark.tier("all")
 def test_lost_standby_holds_up_no_move():
     cluster = Installed().begin()
     cluster.node("gamma").power_off()
@@ -190,6 +192,7 @@ def test_service_resumes_after_a_loss_of_quorum():
     assert cluster.wait(lambda: cluster.serving, 10)
 
 
+@pytest.mark.tier("all")
 def test_node_that_has_missed_a_start_distrusts_its_records():
     cluster = Installed()
     cluster.begin().order(Operation.SI_SWAP, "db", "gamma")
@@ -289,6 +292,7 @@ def test_follower_starts_after_the_mount_that_it_requires():
     assert cluster.mounted == cluster.running("store", "mount") == ["beta"]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("nodes", ["alpha beta", "beta"])
 def test_follower_does_not_mount_the_disk_of_a_lost_node(nodes):
     cluster = Installed(FOLLOWER.replace(" with", f" nodes = {nodes}\n optional = yes\n with")).start()
@@ -332,6 +336,7 @@ def test_upgrade_stops_nothing_and_unmounts_the_disk_of_a_standby():
 # Copies.
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("uuids", [SHARED, UNKNOWN], ids=["shared", "unknown"])
 @pytest.mark.parametrize("text", [COPIES, REQUIRING_COPIES], ids=["step", "required"])
 def test_one_copy_at_a_time_mounts_the_disk(text, uuids):
@@ -364,6 +369,7 @@ def test_copies_with_local_disks_all_start():
     assert cluster.serves_on("alpha", "beta", within=90)
 
 
+@pytest.mark.tier("all")
 def test_upgrade_stops_no_copy():
     """An older release has started all copies on one disk. Here, their disks differ until the upgrade."""
     cluster = Installed(COPIES, uuids=LOCAL, previous=ALL)

@@ -39,6 +39,7 @@ def test_required_check_moves_and_stops_a_service(with_provider):
     assert not warnings(cluster)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("tie", ["", "with = base", "after = base", "apart = base"])
 def test_check_never_moves_a_primary(tie):
     text = GATE + conf(base=CHECKED) + service("db", *REPLICAS, tie or CHECKED) + conf(web="with = db")

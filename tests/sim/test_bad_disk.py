@@ -121,7 +121,7 @@ def time_of_first(handler, plan, until, *, promotes=False):
     return times[0]
 
 
-@pytest.mark.tier("all", after=2)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("delay", [0, 0.002, 0.004, 0.01, 0.5, 1.5])
 @pytest.mark.parametrize("nodes", [(1, 2, 3), (3,)], ids=["all", "full disk"])
 def test_power_loss_during_a_promotion_needs_no_operator(nodes, delay):

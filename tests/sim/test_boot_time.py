@@ -96,6 +96,7 @@ def test_long_absence_uses_up_the_time_unless_the_remaining_daemon_restarts(rest
     assert cluster.fence_devices.switched == ([] if restarts else FENCED)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("first", ["alpha", "beta"], ids=["the fencer reboots", "the fencer stays"])
 def test_slower_of_two_rebooted_standbys_is_not_fenced(first):
     cluster = running()
@@ -118,7 +119,7 @@ def stop_together(first, second, *, gap_ms, nodes, latency=0.001):
     return cluster
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("first", "second"), [("delta", "epsilon"), ("epsilon", "delta")])
 def test_majority_fences_neither_of_two_nodes_that_stop_together(first, second):
     for gap_ms in GAPS_MS:
@@ -135,7 +136,7 @@ def test_announced_node_is_not_fenced_if_the_synchronisation_takes_a_second(gap_
     assert not cluster.wait(lambda: cluster.fence_devices.switched, TAKEOVER + 3)
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("first", "second"), [("beta", "gamma"), ("gamma", "beta")])
 def test_slower_of_two_nodes_that_stop_together_gets_its_time_to_boot(first, second):
     for gap_ms in GAPS_MS:
@@ -152,6 +153,7 @@ def test_time_for_an_unseen_node_counts_from_the_start_of_the_longest_running_me
     assert_is_fenced_at(cluster, began + BOOT_TIME)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("interruption", ["none", "restart", "both restart", "crash", "power", "reload"])
 def test_time_counts_from_a_shutdown_that_only_another_member_saw(interruption):
     cluster = running()

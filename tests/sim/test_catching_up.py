@@ -137,6 +137,7 @@ def test_newer_epoch_of_a_loading_node_wins_over_the_node_that_was_given_up():
     assert reads(observed(simulation.run().history).calls, 31) == [[b"g", b"y", b"z"]]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("content", [b"", b"0\n", b"99999\n"])
 def test_node_loads_in_the_background_whatever_the_epoch_file_says(content):
     steps = "2 slow-data 3 0.2\n3 leave 3\n4 start 3\n" + client(4.5, 2, "put a 0")

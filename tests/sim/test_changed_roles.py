@@ -373,6 +373,7 @@ def test_quorum_that_a_rolling_restart_has_kept_low_reaches_the_records():
     assert nodes_that_ran(plan, prepare) == [1, 2, 3, 1, 2]
 
 
+@pytest.mark.tier("all")
 def test_operator_lets_a_minority_act_by_lowering_the_expected_votes():
     claims = []
 

@@ -55,6 +55,7 @@ RESTART = """
 FAULTS = {"crash": "4 crash 1\n8 start 1", "partition": "4 partition 1/2,3 5", "restart": RESTART}
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("seed", [1, 2])  # with the guarantees `safe` and `agreed`
 def test_acknowledged_batches_survive_and_are_reported(seed, fault):

@@ -44,6 +44,7 @@ FAULTS = {
 }
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("at", [3.99, 4.005])
 @pytest.mark.parametrize(
     ("fault", "is_durable"), [*((fault, True) for fault in FAULTS), ("crash", False), ("partition", False)]

@@ -35,6 +35,7 @@ class Outcome:
         return {key.decode() for key in held.sections}
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("release", ["", "0 release 1 previous\n"], ids=["current", "mixed"])
 @pytest.mark.parametrize("durable", [False, True])
 def test_handle_reads_its_checkpoint_after_a_cut_during_the_fetch(durable, release):
@@ -128,6 +129,7 @@ def test_checkpoint_that_was_deleted_meanwhile_is_lost(durable):
     assert len(outcome.logged("is lost")) == 1
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("at", [6, 7.1, 7.2, 7.22, 7.24, 7.26, 7.3])
 def test_handle_that_is_closed_around_the_merge_leaves_no_open_count(at):
     Outcome(fetcher_is_cut_off(durable=False).replace("9.5 ckpt.read 3 13 h", f"{at} exit 3 13"))
@@ -164,6 +166,7 @@ def late_boot(seconds, calls, heal=12):
     return Outcome(plan.replace("3.5 start 3\n", LATE_BOOT.format(seconds=seconds)) + calls)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("at", [6.1, 6.2, 6.22, 6.24, 8])
 def test_empty_namesake_of_a_node_that_joins_meanwhile_does_not_replace_the_checkpoint(at):
     assert late_boot(4, f"{at} ckpt.create 3 33 default 20 end").sections() == {*SECTIONS, "default"}

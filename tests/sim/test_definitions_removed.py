@@ -176,6 +176,7 @@ def reinstall(cluster, *names):
         cluster.node(name).machine.store(STATE_FILE, b"")
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("order", ["alpha beta gamma", "gamma,alpha,beta", "alpha beta,gamma"])
 def test_removal_of_all_services_outlasts_a_stop_of_the_cluster(order):
     cluster = after_removal_without_gamma()
@@ -197,6 +198,7 @@ def test_stored_removal_yields_to_services_that_were_added_later():
     assert cluster.running("pg") == ["beta"]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("order", ["alpha beta gamma", "alpha beta,gamma"])
 @pytest.mark.parametrize("is_reinstalled", [False, True])
 def test_nodes_without_a_file_store_no_removal(order, is_reinstalled):

@@ -42,6 +42,7 @@ def test_two_nodes_are_lost_in_turn(sequence):
     assert play(sequence) == []
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("name", SAMPLE)
 def test_sampled_sequence(name):
     assert play(Sequence.named(name)) == []
@@ -167,6 +168,7 @@ def cut_power_during_go_on(cluster):
         cluster.boot(node)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     "event", [cut_power_of_source, replace_disk_of_source, restart_receiver, reload, cut_power_during_go_on]
 )

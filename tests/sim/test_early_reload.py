@@ -26,6 +26,7 @@ heal 12
 """
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("reload_at", "extra_wait"), [(6.04, STOP_TIMEOUT), (7.0, 0.0)])
 def test_only_an_early_reload_lengthens_the_run(reload_at, extra_wait):
     result = run(parse(PLAN.format(reload_at=reload_at)))
@@ -33,6 +34,7 @@ def test_only_an_early_reload_lengthens_the_run(reload_at, extra_wait):
     assert assumed_stop_time(result.history) == extra_wait
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("reload_at", "stop_time"), [(6.04, 2 * STOP_TIMEOUT), (7.0, STOP_TIMEOUT)])
 def test_longer_wait_is_found(reload_at, stop_time, monkeypatch):
     monkeypatch.setattr(StopTimes, "of_node", lambda self, nodeid: stop_time)

@@ -55,7 +55,7 @@ def assert_is_unharmed(cluster, active):
     assert (cluster.running("web"), stops(cluster), cluster.fence_devices.switched) == ([active], [], [])
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("joiner", "active"), [("alpha", "beta"), ("beta", "gamma"), ("gamma", "alpha")])
 def test_service_outlasts_the_slow_join_of_each_node(joiner, active):
     cluster = started(FENCE, web_on(active, joiner))
@@ -75,7 +75,7 @@ def test_service_outlasts_the_slow_join_of_each_node(joiner, active):
     assert cluster.health(active).state is Health.HEALTHY
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("how", ["upgrade", "kill"])
 @pytest.mark.parametrize("active", ["alpha", "gamma"])
 def test_restarted_daemon_renews_the_lease_of_its_guard(active, how):
@@ -97,6 +97,7 @@ def test_node_that_was_cut_off_renews_its_lease_during_the_merge():
     assert_is_unharmed(cluster, "gamma")
 
 
+@pytest.mark.tier("all")
 def test_pair_is_degraded_and_logs_no_lost_contact():
     cluster = started(FENCE, web_on("alpha", "beta"), 2, quorum=QuorumOptions(two_node=True))
     join_slowly(cluster, "beta")
@@ -106,6 +107,7 @@ def test_pair_is_degraded_and_logs_no_lost_contact():
     assert_is_unharmed(cluster, "alpha")
 
 
+@pytest.mark.tier("all")
 def test_expired_lease_is_not_renewed():
     cluster = started((), web_on("gamma", "alpha"))
     cluster.partition([1, 2], [3])
@@ -118,6 +120,7 @@ def test_expired_lease_is_not_renewed():
     assert cluster.wait(lambda: cluster.running("web"), SLOW)
 
 
+@pytest.mark.tier("all")
 def test_early_term_fences_starts_and_accepts_nothing():
     cluster = started(FENCE, web_on("gamma", "alpha") + web_on("beta").replace("web", "db"))
     hold(cluster, "beta", seconds=3 * LEASE)
@@ -132,6 +135,7 @@ def test_early_term_fences_starts_and_accepts_nothing():
     assert cluster.fence_devices.switched == [("gamma", "off")]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("keys", [(), FENCE], ids=["unfenced", "fenced"])
 def test_takeover_waits_for_the_lease_that_an_early_term_has_renewed(keys):
     cluster = started(keys, web_on("gamma", "alpha"))
@@ -256,6 +260,7 @@ def test_announced_restart_survives_an_exit_in_any_round(restarting, service):
     assert_is_unharmed(cluster, restarting)
 
 
+@pytest.mark.tier("all")
 def test_daemon_that_restarts_during_a_long_synchronisation_keeps_its_services():
     cluster = started(FENCE, web_on("alpha", "beta"))
     join_slowly(cluster, "gamma", "evt", 40)
@@ -264,6 +269,7 @@ def test_daemon_that_restarts_during_a_long_synchronisation_keeps_its_services()
     assert_is_unharmed(cluster, "alpha")
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_shutdown_during_a_long_synchronisation_is_announced(nodes):
     cluster = started(FENCE, web_on("alpha", "beta"), nodes, quorum=QuorumOptions(two_node=nodes == 2))
@@ -313,7 +319,7 @@ heal 18
 """
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("joiner", "holder"), [(1, 2), (2, 1)])
 @pytest.mark.parametrize(("nodes", "quorum"), [("1 2 3", ""), ("1 2", "device=1 qnetd=1")])
 def test_lock_outlasts_a_slow_join(nodes, quorum, joiner, holder):
@@ -325,7 +331,7 @@ def test_lock_outlasts_a_slow_join(nodes, quorum, joiner, holder):
     assert (counters["stats.lck.granted"], counters["stats.lck.lost"]) == (1, 0)
 
 
-@pytest.mark.tier("all", after=2)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("lead", [-1.0, 0.001, 0.0, 0.002, 0.003, 0.005, 0.008])
 def test_reload_around_the_beginning_of_an_early_term_stops_nothing(lead):
     """The reload is requested `lead` seconds before a new ring. Once that has a term, another one works."""

@@ -14,6 +14,7 @@ BURST = (SHRUNKEN / "evt-never-slowed.plan").read_text()
 EVENTS = 1500
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     "fault", ["", "1.3 crash 3", variant("1.3 leave 3\n1.4 start 3"), variant("1.3 pause 1 0.5")]
 )

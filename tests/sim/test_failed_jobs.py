@@ -69,11 +69,13 @@ def numbers(some: list[Delivery]) -> list[tuple[int, int]]:
 OTHERS = [(index, 1) for index in range(1, 21)]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("failure", FAILURES)
 def test_job_keeps_its_place_after_one_failure(failure: str) -> None:
     assert numbers(after_failures(failure, 1)) == [(0, 1), (0, 2), *OTHERS]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("failure", FAILURES)
 def test_other_jobs_run_after_the_second_failure(failure: str) -> None:
     assert numbers(after_failures(failure, 2)) == [(0, 1), (0, 2), *OTHERS, (0, 3)]
@@ -84,6 +86,7 @@ def test_job_of_a_volatile_queue_moves_too(failure: str) -> None:
     assert numbers(after_failures(failure, 2, "chores")) == [(0, 1), (0, 2), *OTHERS, (0, 3)]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("failure", FAILURES)
 def test_failed_job_waits_for_the_backoff(failure: str) -> None:
     backoff = 8 if failure.startswith(("only", "all")) else 15
@@ -92,6 +95,7 @@ def test_failed_job_waits_for_the_backoff(failure: str) -> None:
     assert some[-1].event.at > max(some[1].event.at + backoff, LAST_WORKER + 2)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("stop", STOPS)
 def test_planned_stop_counts_no_delivery(stop: str) -> None:
     assert numbers(after_failures(stop, 2)) == [(0, 1), (0, 1), (0, 1), *OTHERS]

@@ -60,6 +60,7 @@ def assert_tight(text: str) -> list[predicted.Failover]:
     return found
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("cluster", [*list(CLUSTERS)[:4], *map(variant, list(CLUSTERS)[4:])])
 def test_takeover_after_a_power_failure_is_as_long_as_predicted(cluster: str) -> None:
     found = assert_tight(plan(cluster, "unplug 1"))

@@ -196,6 +196,7 @@ def test_agent_that_is_installed_later_is_asked_again(monkeypatch):
     assert cluster.wait(lambda: cluster.fence_devices.registered == {1, 2, 3}, RETRY_MAX + 10)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("options", "levels", "actions"),
     [

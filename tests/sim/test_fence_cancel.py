@@ -149,6 +149,7 @@ def test_node_that_an_operator_confirms_off_after_a_fence_stays_off(monkeypatch,
     assert actions(cluster) == ["off", "on"]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("apart", [0.0, SETTLE_TIME, SETTLE_TIME + POLL_INTERVAL / 2])
 def test_fencer_that_has_missed_an_operators_confirmation_leaves_the_node_off(monkeypatch, apart):
     cluster = Failover(WEB, 5, REBOOTING).start()

@@ -52,6 +52,7 @@ def test_token_increases_after_a_restart(restarted, cut):
     assert numbers == sorted(set(numbers))
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("previous", [1, 2])
 @pytest.mark.parametrize("end", ["12 lck.unlock 1 11", "12 unplug 1"])
 def test_members_agree_on_the_tokens_beside_the_previous_release(previous, end):

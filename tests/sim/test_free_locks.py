@@ -105,7 +105,7 @@ def test_too_many_doubts_make_all_locks_wait(monkeypatch, limit, is_free):
     assert (found[11].since < NEW_RING) == is_free
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("fault", doubt_plans.STEPS)
 def test_lock_has_one_holder_whenever_the_node_is_cut_off(fault):
     for cut in doubt_plans.CUTS:
@@ -146,7 +146,7 @@ def test_lock_that_a_merge_has_dropped_waits_for_a_holder_that_missed_the_merge(
     assert found[12].since < 4 < 8 < found[13].since
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_free_lock_waits_if_only_the_lost_node_has_delivered_the_last_claim():
     """That node's table then wins the merge, which would revoke the lock."""
     steps = "2 restart 2 0.05\n" + client(12, "one", at=3.3) + "3.5 lck.hold 2 12 1000\n"

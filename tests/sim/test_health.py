@@ -319,6 +319,7 @@ def test_failure_notes_disappear_after_recovery(status):
     assert status(cluster)[0] == 0
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_restart_loop_is_never_healthy_and_ends_after_a_quiet_time(nodes):
     """nginx runs for 2.5 s before it gives up on a port that is in use. That is so on every node."""

@@ -95,6 +95,7 @@ def test_failed_action_has_its_exit_status_and_reason_without_passwords(commands
     assert first.output == "(not shown) fails at pg://me:(not shown)@db \x1b[2J"
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("action", ["start", "promote", "monitor"])
 def test_no_entry_and_no_status_repeats_a_password_that_an_agent_has_printed(action, commands):
     cluster = started(DB, 2)

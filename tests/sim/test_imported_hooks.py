@@ -58,6 +58,7 @@ EVENTS = {
 }
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("nodes", "event"), [*((2, event) for event in EVENTS), (3, "cable")])
 def test_master_that_gives_up_its_address_tells_the_scripts_why(nodes, event, monkeypatch):
     printed = []

@@ -62,6 +62,7 @@ def problem_of(plan):
     return "" if len(served) == 4 else f"of the four last writes only these succeed: {served}"
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("extent", [variant("sample", tier="ci"), variant("every step", tier="all")])
 @pytest.mark.parametrize("fault", FAULTS)

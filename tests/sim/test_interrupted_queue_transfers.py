@@ -123,6 +123,7 @@ def problem_of(plan, *, is_deleted=False, due=(PUT_AT + DELAY, PUT_AT + DELAY + 
     return ""
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("extent", [variant("sample", tier="ci"), variant("every step", tier="all")])
 @pytest.mark.parametrize("fault", FAULTS)

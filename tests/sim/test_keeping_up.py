@@ -36,6 +36,7 @@ def is_healthy(cluster):
     return cluster.aisctl("status --wait").status == 0
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("agent", "limit"), [("mariadb", 5), ("redis", 30)])
 def test_replica_that_receives_nothing_is_stale_after_the_limit_and_current_when_level(agent, limit):
     with databases(2, agent) as cluster:
@@ -55,6 +56,7 @@ def test_replica_that_receives_nothing_is_stale_after_the_limit_and_current_when
         assert is_healthy(cluster)
 
 
+@pytest.mark.tier("all")
 def test_replica_that_cannot_connect_after_a_reboot_stays_stale():
     with databases(2) as cluster:
         cluster.start_writer()
@@ -69,6 +71,7 @@ def test_replica_that_cannot_connect_after_a_reboot_stays_stale():
         assert turns_current(cluster, 70)
 
 
+@pytest.mark.tier("all")
 def test_server_that_restarts_between_two_monitors_degrades_until_the_next_step_is_taken():
     with databases(2) as cluster:
         cluster["node2"].respawn()
@@ -110,6 +113,7 @@ def test_primary_that_does_not_flush_its_commits_degrades_the_service():
         assert is_healthy(cluster)
 
 
+@pytest.mark.tier("all")
 def test_backlog_is_lag_but_makes_no_replica_stale():
     with databases(2) as cluster:
         cluster["node2"].apply_rate = 0
@@ -133,7 +137,7 @@ def test_stopped_sql_thread_is_named_with_its_error():
         assert "START SLAVE SQL_THREAD" in cluster.health().next_step
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("name", BOTH)
 @pytest.mark.parametrize(
     ("agent", "fault"), [("mariadb", ("query_error", "Access denied")), ("redis", ("query_time", inf))]
@@ -148,7 +152,7 @@ def test_unknown_position_degrades_the_service_but_makes_no_replica_stale(agent,
         assert cluster.health().lag == {}
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("name", BOTH)
 def test_slow_query_neither_makes_a_replica_stale_nor_keeps_it_so(name):
     with databases(2) as cluster:
@@ -170,6 +174,7 @@ def test_write_without_waiting_makes_even_a_replica_with_an_unknown_position_sta
         assert turns_stale(cluster, 3)
 
 
+@pytest.mark.tier("all")
 def test_replica_within_the_limit_stays_stale_until_the_primary_waits_again():
     with databases(2) as cluster:
         cluster["node2"].link = Link.SILENT
@@ -184,6 +189,7 @@ def test_replica_within_the_limit_stays_stale_until_the_primary_waits_again():
         assert turns_current(cluster, 2 * POLLS)
 
 
+@pytest.mark.tier("all")
 def test_asynchronous_replica_is_current_within_the_limit():
     with databases(2) as cluster:
         cluster["node1"].set_semi_sync(is_enabled=False)
@@ -195,6 +201,7 @@ def test_asynchronous_replica_is_current_within_the_limit():
         assert turns_current(cluster, 2 * POLLS)
 
 
+@pytest.mark.tier("all")
 def test_primary_that_stops_answering_makes_no_replica_stale_until_it_passes_a_check():
     """Its last position has a write that still waits for the replica, and that a crash would discard."""
     with databases(2, lines=("every = 60s",)) as cluster:
@@ -207,7 +214,7 @@ def test_primary_that_stops_answering_makes_no_replica_stale_until_it_passes_a_c
         assert turns_stale(cluster, 60)
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("agent", "limit"), [("mariadb", 5), ("redis", 30)])
 @pytest.mark.parametrize("fault", [("query_error", "Too many connections"), ("query_time", inf)])
 def test_replica_that_does_not_follow_is_stale_although_the_primarys_query_fails(agent, limit, fault):
@@ -222,6 +229,7 @@ def test_replica_that_does_not_follow_is_stale_although_the_primarys_query_fails
         assert cluster.wait_for_primary(30) is None
 
 
+@pytest.mark.tier("all")
 @each_database
 def test_crash_of_an_idle_primary_makes_no_replica_stale(agent):
     with databases(2, agent, lines=("every = 60s",)) as cluster:
@@ -231,6 +239,7 @@ def test_crash_of_an_idle_primary_makes_no_replica_stale(agent):
         assert not turns_stale(cluster, 40)
 
 
+@pytest.mark.tier("all")
 def test_diverged_replica_never_becomes_current():
     with databases(2) as cluster:
         cluster["node2"].link = Link.SILENT
@@ -289,6 +298,7 @@ def test_position_is_final_only_once_the_primary_has_ended():
         assert not has_reported_final(table, unit)
 
 
+@pytest.mark.tier("all", after=1)
 @each_database
 def test_reports_under_a_writer_schedule_nothing(agent, monkeypatch):
     with databases(2, agent) as cluster:

@@ -25,6 +25,7 @@ heal 100
 """
 
 
+@pytest.mark.tier("all")
 @pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(6))
 def test_single_link_failures_do_not_change_the_ring(seed):

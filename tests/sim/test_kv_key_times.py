@@ -30,6 +30,7 @@ def restarts(*nodes):
     return "".join(f"{8 + 4 * place} restart {node} 1\n" for place, node in enumerate(nodes))
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("head", "faults", "reader"),
     [

@@ -31,6 +31,7 @@ def keeps_lease(simulation):
     return LEASE in leases
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("cluster", "steps", "keys", "lasts"),
     [
@@ -57,6 +58,7 @@ def test_node_that_is_copying_the_store_repeats_the_end():
     assert state == [(True, COPYING)]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("step", [2, *(variant(step) for step in range(-2, 14) if step != 2)])
 @pytest.mark.parametrize("cluster", [TWO, THREE], ids=["two", "three"])
 @pytest.mark.parametrize("fault", ["kv.renew 2 12 7", "start 1", "crash 2", "unplug 2", "restart 2 0.2"])

@@ -66,6 +66,7 @@ def test_leader_does_not_wait_for_fence_delay(monkeypatch):
     assert cluster.write(2, b"after", b"1") <= cluster.predicted.of_leader == cluster.predicted.seconds - 5.0
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("token", "lost"), [(1000, 1), variant(1000, 2), variant(3000, 1), variant(3000, 2)])
 @pytest.mark.parametrize("setup", SETUPS)
 def test_pause_is_as_long_as_predicted(setup, token, lost, monkeypatch):
@@ -99,6 +100,7 @@ def keys_in(answers):
     return [event.entry.key for one in answers for event in one.result.events]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("setup", SETUPS)
 def test_watch_outlasts_the_loss_of_a_node(setup, monkeypatch):
     monkeypatch.setattr(software, "FENCE_TIME", 40.0)

@@ -167,6 +167,7 @@ def records_of(plan):
     return result.history.records
 
 
+@pytest.mark.tier("all")
 def test_majority_that_waits_for_all_nodes_accepts_proof_despite_a_tie_breaker():
     plan = "seed 1\nnodes 1 2 3\nquorum provider=1 wait_for_all=1 tie_breaker=1\nheal 20\n"
     plan += "".join(f"0 start {nodeid}\n2 unplug {nodeid}\n" for nodeid in (1, 2, 3))
@@ -182,12 +183,14 @@ def test_maintenance_is_acknowledged_only_when_the_node_needs_no_lease():
     assert ledger(cluster, "alpha").explain.is_unleased(1)
 
 
+@pytest.mark.tier("all")
 def test_maintenance_is_refused_while_the_peer_could_boot_without_knowing_of_it():
     records = records_of(DEVICE + "8 leave 2\n12 use 1 11 amf\n12 amf.order 1 11 maintenance_on cluster\n")
     errors = [one.error for one in records if isinstance(one, Answered) and 12 <= one.at < 13]
     assert CsError.BAD_OPERATION in errors
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("fault", "takes_over"), [("unplug", True), ("lose", False)])
 def test_node_with_a_new_disk_does_not_take_over_on_the_vote_of_the_device(fault, takes_over):
     records = records_of(DEVICE + f"8 unplug 1\n8 {fault} 2\n10 start 2\n1 use 1 10 amf\n")

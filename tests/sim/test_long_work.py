@@ -45,6 +45,7 @@ def low_limits(monkeypatch):
     monkeypatch.setattr(slices, "FREED_PER_PIECE", 1)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("profile", ["power", "queues", "jobs"])
 @pytest.mark.tier("all", from_seed=1)
 @pytest.mark.parametrize("seed", range(8))

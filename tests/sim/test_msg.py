@@ -83,6 +83,7 @@ def cut_off(at: float, end: str) -> Plan:
     return replace(plan, seed=next(seed for seed in count() if set(keys(seed)) == {REMOVAL}))
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("end", ["", "18 unplug 3"], ids=["heal", "power loss"])
 @pytest.mark.parametrize("at", [4.999, 5.1, 15])
 def test_no_acknowledged_message_of_an_isolated_node_is_lost_with_the_defaults(at: float, end: str) -> None:

@@ -133,6 +133,7 @@ def test_each_clause_of_the_lock_model_has_a_planted_fault_and_a_plan() -> None:
         assert small_plan(name) is not SHOWS["lck"], name
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("name", sorted({*ledger_faults.MUTATIONS, *MASKS}))
 def test_plan_of_a_ledger_fault_passes_without_it(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Another layer that the fault removes stays removed, so that the rule alone has to hold."""

@@ -195,6 +195,7 @@ def test_absent_node_that_is_powered_off_passes_the_test_of_its_device():
     assert not node(cluster, "gamma").lacks_fence
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("way", ["repair", "power off"])
 def test_rejoined_node_that_cannot_free_its_disk_is_named_on_every_node(way):
     cluster = Failover(FILES + WEB).start()

@@ -117,6 +117,7 @@ def test_restarted_sender_keeps_a_notice_that_is_between_the_thresholds(sizes):
     assert (shown(cluster), events(cluster, "store")) == ([("store_nearly_full", "")], ["store_nearly_full"])
 
 
+@pytest.mark.tier("all")
 def test_disk_is_named_on_all_members_until_the_advised_space_is_free():
     cluster = started()
     machine = cluster.node("gamma").machine
@@ -136,6 +137,7 @@ def test_disk_is_named_on_all_members_until_the_advised_space_is_free():
     assert sent(cluster) == [("alpha", kind, "gamma") for kind in kinds]
 
 
+@pytest.mark.tier("all")
 def test_certificate_warns_30_days_ahead_and_degrades_when_it_has_expired():
     cluster = started()
     node = cluster.node("gamma")
@@ -182,6 +184,7 @@ def test_incomplete_replicas_clear_nothing(sizes):
     assert (shown(cluster)[0], events(cluster, "store")) == (("store_full", ""), ["store_full"])
 
 
+@pytest.mark.tier("all")
 def test_notices_neither_cause_nor_delay_a_failover(sizes):
     def failover_time(has_notices):
         cluster = started()

@@ -107,6 +107,7 @@ def test_commands_get_the_real_parsing_checks_and_exit_statuses() -> None:
     assert terminal.run(node, "aisctl", "status").status == 69
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kind", ["same", "disabled"])
 def test_standby_of_a_node_that_can_run_no_service_succeeds(kind) -> None:
     site, terminal = started(f"seed 1\nnodes 1 2 3\ninit\nheal 1\n0 voter 3 {kind}")
@@ -137,10 +138,12 @@ def test_a_command_that_would_use_the_real_machine_is_refused() -> None:
         terminal.run(site.machines[1], "aisctl", "state", "list")
 
 
+@pytest.mark.tier("all")
 def test_commands_use_no_socket_program_or_state_of_the_real_machine() -> None:
     assert subprocess.check_output([sys.executable, "-c", AUDITED, CHANGES], text=True) == ""
 
 
+@pytest.mark.tier("all")
 def test_nodes_are_added_restored_and_removed_and_the_run_repeats_exactly() -> None:
     first, second = run(parse(CHANGES)), run(parse(CHANGES))
     assert not first.failed, first.what
@@ -161,6 +164,7 @@ def test_operator_confirms_a_destroyed_node_off_after_the_warning() -> None:
     assert "confirm-off node1" in entries(result, Recovery)[-1].steps[0]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("habit", "is_powered_off"), [("", False), ("hasty=1", True)])
 def test_operator_reconnects_a_node_or_powers_it_off_before_confirming(habit, is_powered_off) -> None:
     simulation = simulation_of(parse(f"seed 1\nnodes 1 2\ninit {habit}\nheal 6\n4 crash 1"), trace=False)
@@ -187,6 +191,7 @@ def test_data_of_a_node_counts_if_it_was_listed_at_the_reinstallation(steps) -> 
     assert result.history.disks_lost == {2}
 
 
+@pytest.mark.tier("all")
 def test_operator_gives_a_daemon_the_documented_time_to_notice_a_full_disk(monkeypatch) -> None:
     result = run(parse(DISK_FILLS_BEFORE_ADVICE))
     assert not result.failed, result.what
@@ -194,13 +199,14 @@ def test_operator_gives_a_daemon_the_documented_time_to_notice_a_full_disk(monke
     assert "`aisctl maintenance off` has failed" in run(parse(DISK_FILLS_BEFORE_ADVICE)).what
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("file", PLANS, ids=lambda file: file.stem)
 def test_plan_of_a_planted_fault_passes_without_it(file: Path) -> None:
     result = run(parse(file.read_text()))
     assert not result.failed, f"{result.what}\n{result.crash}"
 
 
-@pytest.mark.tier("all", after=2)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("seed", range(3, 15))
 def test_seed(seed: int) -> None:
     result = run(make_plan(seed, profile="operator"))

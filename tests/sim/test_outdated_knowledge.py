@@ -102,7 +102,7 @@ def outcome(monkeypatch):
     return perform
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("steps", "edited_at", "nodes"),
     [

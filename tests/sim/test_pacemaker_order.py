@@ -167,6 +167,7 @@ def is_required(earlier, later, scenario):
     return not earlier.startswith("post-") or earlier.split()[1] == later.split()[1]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("count", [2, pytest.param(3, marks=pytest.mark.tier("all"))])
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_calls_and_their_order_are_those_of_pacemaker(name, count, tmp_path):

@@ -77,6 +77,7 @@ def survives_loss_of_the_router(pair, seconds, phase):
     return pair.stays(phase) and pair.stays(seconds, BOTH) and pair.stays(RECOVERY)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("phase", [0.1, 0.35])
 @pytest.mark.parametrize("seconds", [3.1, 3.25, 3.4, 4, 30])
 def test_loss_of_the_router_stops_nothing(pair, seconds, phase):

@@ -103,7 +103,7 @@ def cluster(request):
     return cluster
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 def test_reboots_of_all_nodes_in_turn_raise_no_alert(cluster):
     for name in NAMES[: cluster.count]:
         cluster.standby(name)
@@ -118,6 +118,7 @@ def test_reboots_of_all_nodes_in_turn_raise_no_alert(cluster):
     assert cluster.alerts() == {}
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("is_clean", [True, False])
 def test_node_that_can_run_no_service_needs_no_standby(is_clean):
     need_promtool()
@@ -133,6 +134,7 @@ def test_node_that_can_run_no_service_needs_no_standby(is_clean):
     assert cluster.alerts(since=1) == ({} if is_clean else ABSENCE)
 
 
+@pytest.mark.tier("all", after=1)
 def test_alerts_fire_if_the_node_stays_away(cluster):
     cluster.standby("alpha")
     cluster.shut_down("alpha")
@@ -174,6 +176,7 @@ def test_crash_of_another_node_ends_the_silence(cluster):
     assert cluster.alerts(since=4) == {"ExporterGone": 2, **of_survivor}
 
 
+@pytest.mark.tier("all")
 def test_fault_of_an_already_degraded_service_ends_the_silence(cluster):
     cluster.standby("alpha")
     cluster.shut_down("alpha")

@@ -42,6 +42,7 @@ def reports(cluster, nodeid):
     return [line for line in cluster.log(nodeid) if "fence device reports" in line]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("count", [2, 3, 5])
 def test_node_that_is_off_is_replaced_soon_after_the_token_timeout(count):
     cluster = running(configured(count))
@@ -96,6 +97,7 @@ def test_ring_is_not_delayed_if_only_some_of_the_lost_nodes_are_off():
     assert not cluster.wait(lambda: cluster.running("web") != ["alpha"], 10)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("case", ["corosync", "command", "maintenance", "fails", "hangs"])
 def test_consensus_timeout_applies_without_a_report(case):
     cluster = configured(3, "/usr/local/sbin/power-off") if case == "command" else configured(3)

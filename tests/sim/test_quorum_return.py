@@ -28,6 +28,7 @@ def assert_all_serve_without_a_fence(cluster):
     assert len(cluster.running("web")) == 1
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("late", "seconds", "lease"), [(3, 3, LEASE), (1, LEASE, LEASE), variant(2, 1, LEASE), (3, 3, 0.0)]
 )
@@ -55,6 +56,7 @@ def test_node_that_is_reported_off_is_not_awaited():
     assert cluster.fence_devices.switched == [("alpha", "off")]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("interruption", ["switch", "restart", "crash"])
 def test_interruption_does_not_shorten_the_wait(interruption):
     cluster = started(FENCE)

@@ -140,6 +140,7 @@ CASE_OF_THE_PAGE = "a start with less time than it takes"
 assert CASE_OF_THE_PAGE in CASES
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("case", CASES)
 def test_outage_is_found_and_the_suggested_change_fixes_it(case):
     files, failures, options, expected, line = CASES[case]
@@ -162,6 +163,7 @@ def test_outage_is_found_and_the_suggested_change_fixes_it(case):
     assert not set(failing) & set(left)
 
 
+@pytest.mark.tier("all")
 def test_last_man_standing_without_fencing_is_found_and_fencing_fixes_it():
     files = cluster("alpha beta gamma", quorum="last_man_standing: 1\n    wait_for_all: 1")
     results = rehearse(files, "alpha dies")
@@ -171,7 +173,7 @@ def test_last_man_standing_without_fencing_is_found_and_fencing_fixes_it():
     assert rehearse(with_remedies(files, results), "alpha dies").findings == []
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_sound_cluster_has_no_single_point_of_failure():
     files = cluster("alpha beta gamma")
     results = rehearse(files, "alpha dies", "beta dies", "the program of db dies", "alpha dies + beta dies")
@@ -270,7 +272,7 @@ def test_node_without_services_can_be_fenced():
     assert run.stage.fence(1, "gamma", "fence_apc")
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_every_failure_can_be_simulated_and_traced():
     files = cluster(
         "alpha beta", rest="amf {\n    fence: fence_ipmilan ip=192.0.2.9\n}\n", quorum="two_node: 1"

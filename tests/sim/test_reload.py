@@ -64,6 +64,7 @@ def test_reload_is_refused_if_the_timeouts_differ() -> None:
     assert changes(result) == {1: [], 2: [], 3: []}
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("broken", NODES)
 def test_one_invalid_file_cancels_the_reload_everywhere(broken: int) -> None:
     result = carried_out(
@@ -72,6 +73,7 @@ def test_one_invalid_file_cancels_the_reload_everywhere(broken: int) -> None:
     assert changes(result) == {1: [], 2: [], 3: []}
 
 
+@pytest.mark.tier("all")
 def test_concurrent_reloads_are_serialised() -> None:
     result = carried_out(
         *configured(4.4, 0.5), *(Step(4.41, "reload", (str(node),)) for node in NODES for _ in range(2))
@@ -79,6 +81,7 @@ def test_concurrent_reloads_are_serialised() -> None:
     assert {tuple(tokens) for tokens in changes(result).values()} == {(0.5,) * 6}
 
 
+@pytest.mark.tier("all")
 def test_reload_is_atomic_if_the_initiator_crashes() -> None:
     for delay in (0.005, 0.015, 0.021, 0.024, 0.03, 0.045, 0.06, 0.1):
         result = carried_out(
@@ -105,6 +108,7 @@ def test_plan_cannot_lengthen_its_timeouts() -> None:
         carried_out(*configured(4.4, 3.0))
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(12))
 def test_properties_hold_when_reloading_under_faults(seed: int) -> None:

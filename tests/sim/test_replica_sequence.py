@@ -30,6 +30,7 @@ def test_every_sequence(sequence):
     assert play(sequence) is Role.WRITER
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("defect", [Defect.FULL_DISK, Defect.HUNG_DISK])
 def test_last_primary_wins_at_equal_scores(defect):
     assert play(Sequence(Layout.TWO_FENCED, defect, Role.WRITER, Role.STALE, Scores.EQUAL)) is Role.WRITER
@@ -60,6 +61,7 @@ def fail_to_stop_the_primary(cluster):
     cluster.run(third, "service", "start", REPLICATED, "--no-wait")
 
 
+@pytest.mark.tier("all")
 def test_primary_with_a_full_disk_is_promoted_again():
     with DatabaseCluster(Layout.TWO_FENCED, scores=Scores.ROWS) as cluster:
         lose_both_beside_a_full_disk(cluster)
@@ -130,6 +132,7 @@ def test_power_fails_again_during_the_return(role, seconds):
         assert cluster.wait_for_primary() is cluster.writer
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("defect", [Defect.FULL_DISK, Defect.HUNG_DISK])
 def test_replica_that_has_run_alone_waits_for_the_start_of_the_last_primary(defect):
     with DatabaseCluster(Layout.TWO_FENCED, scores=Scores.ROWS) as cluster:
@@ -160,6 +163,7 @@ def test_primary_records_a_lost_replica_although_it_may_not_act(obstacle):
         assert cluster.wait_for_primary() is cluster.writer
 
 
+@pytest.mark.tier("all")
 def test_primary_with_a_full_disk_tells_the_members_of_a_second_lost_replica():
     with DatabaseCluster(Layout.THREE_UNFENCED, replicas=3) as cluster:
         cluster.begin_defect(Defect.FULL_DISK, cluster.writer)
@@ -172,6 +176,7 @@ def test_primary_with_a_full_disk_tells_the_members_of_a_second_lost_replica():
         assert cluster.wait_for_primary() is cluster.writer
 
 
+@pytest.mark.tier("all")
 def test_fallback_outranks_a_version_that_only_an_absent_node_has_stored():
     with DatabaseCluster(Layout.THREE_UNFENCED, replicas=3) as cluster:
         stale, writer, third = cluster.nodes

@@ -163,6 +163,7 @@ def test_choice_against_the_backup_gives_up_no_absent_node():
     assert story.kept() == {1: [BACKUP]}
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("nodeid", [1, 2])
 def test_second_go_on_gives_up_the_absent_node(nodeid):
     story = meeting_without_the_newest_node("14 start 3\n")
@@ -274,6 +275,7 @@ def test_two_backups_conflict():
     assert story.kept() == {1: [BACKUP]}
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("cluster", "empty"), [(PAIR, [2]), (THREE, [3]), (THREE, [2, 3])], ids=["pair", "one", "two"]
 )

@@ -47,6 +47,7 @@ def stop_in_commit(cluster):
     assert cluster.wait(lambda: second.state is State.COMMIT and second.new_memb == (1, 2, 3), SOON)
 
 
+@pytest.mark.tier("all")
 def test_member_that_hears_of_another_node_ends_the_attempt():
     cluster = apart()
     cluster.partition([1, 2, 3], [4])

@@ -331,6 +331,7 @@ def interrupt(cluster, words, step, lost):
     return command.status == output.INTERRUPTED
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("nodes", [2, pytest.param(3, marks=pytest.mark.tier("all"))])
 @pytest.mark.parametrize(
     ("kind", "lost"),
@@ -379,6 +380,7 @@ def restarts_beside(cluster, name, node):
     return found
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("nodes", "line", "left"),
     [
@@ -459,6 +461,7 @@ def test_timeout_of_a_retry_names_the_failing_check():
             assert "/bin/check exited" in cluster.aisctl(f"{RESTART} --timeout {timeout}", 1).errors
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("lost", [None, pytest.param("alpha", marks=pytest.mark.tier("all"))])
 def test_interruption_at_any_step_leaves_the_follower_running(lost):
     for step in count():

@@ -26,6 +26,7 @@ heal 20
 REPLAYED = "".join(f"{10 + n / 100} replay 200 {n % 3 + 1}\n" for n in range(300))
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(8))
 def test_properties_hold_under_faults_with_authentication(seed):
@@ -49,6 +50,7 @@ def as_open(text):
     return text.replace("sealed=1", "sealed=0")
 
 
+@pytest.mark.tier("all")
 def test_replayed_frames_change_nothing():
     """The replayed frames include some from before a restart. They must not even cause a new ring."""
     undisturbed = PLAN + "10 replay 0 1\n"

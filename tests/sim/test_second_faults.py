@@ -60,6 +60,7 @@ def test_restarted_node_does_not_fetch_the_jobs_that_it_has():
     assert len(last_state(history, 2).contents.messages) == JOBS
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("delay", [0.0, 0.005, 0.02])
 def test_all_jobs_are_left_if_the_source_dies_after_a_plain_restart(delay):
     simulation = simulate(PLAIN_RESTART + ADVICE + "heal 13\n")
@@ -89,6 +90,7 @@ def test_writes_wait_for_the_second_disk_and_then_succeed():
     assert len(acknowledged_between(history, 4.6, 10)) == 4
 
 
+@pytest.mark.tier("all")
 def test_writes_are_refused_while_the_second_disk_fails():
     plan = catch_up("two of three") + "2.9 full 2 9\n" + writes(4, 1, "refused") + probes()
     history = history_of(plan)
@@ -100,6 +102,7 @@ def test_writes_are_refused_while_the_second_disk_fails():
     assert (b"probe" in keys, b"refused" in keys) == (True, False)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("segments", [0, 1], ids=["full at the start", "room for the view only"])
 @pytest.mark.parametrize("source", ["stays", "is lost"])
 def test_without_room_for_both_states_a_node_keeps_the_old_one_and_reports_it(segments, source):

@@ -31,7 +31,7 @@ def check(seed: int, profile: str) -> None:
     assert not result.failed, f"aisexec-sim --seed {seed} --profile {profile}\n{result.what}\n{result.crash}"
 
 
-@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("first", range(0, MIXED, CHUNK))
 def test_mixed_faults(first: int) -> None:
     for seed in range(first, first + CHUNK):
@@ -68,6 +68,7 @@ def test_seeds_that_once_failed(seed: int, profile: str) -> None:
     assert not result.failed, f"{result.what}\n{result.crash}"
 
 
+@pytest.mark.tier("all")
 def test_seed_that_pauses_the_sender_of_an_alert() -> None:
     check(111394653, "snapshots")
 

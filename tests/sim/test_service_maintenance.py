@@ -65,6 +65,7 @@ def start_by_hand(cluster):
 STOPPED, STARTED = ("ended", "web", 1), ("runs", "web", 1)
 
 
+@pytest.mark.tier("all")
 def test_owner_stops_and_starts_the_unit_undisturbed():
     cluster = maintained()
     stop_by_hand(cluster)
@@ -88,6 +89,7 @@ def test_unit_that_is_left_stopped_starts_when_maintenance_ends():
     assert cluster.wait(lambda: STARTED in events(cluster), 3)
 
 
+@pytest.mark.tier("all")
 def test_cut_off_node_stops_what_the_owner_has_restarted_before_another_node_starts_it():
     cluster = maintained()
     stop_by_hand(cluster)
@@ -148,6 +150,7 @@ def test_it_moves_when_its_node_shuts_down():
     assert cluster.wait(lambda: ("runs", "app", 2) in events(cluster), 10)
 
 
+@pytest.mark.tier("all")
 def test_it_is_stopped_and_started_with_a_service_that_it_needs():
     cluster = maintained()
     for _ in range(12):  # until the restarts are used up
@@ -159,6 +162,7 @@ def test_it_is_stopped_and_started_with_a_service_that_it_needs():
     assert cluster.running("web", "unit") == cluster.running("base")
 
 
+@pytest.mark.tier("all")
 def test_replicas_are_not_checked_but_a_standby_is_promoted_if_the_primary_is_lost():
     cluster = maintained(REPLICAS, "db")
     (primary,) = services(cluster)[0].active
@@ -172,11 +176,13 @@ def test_replicas_are_not_checked_but_a_standby_is_promoted_if_the_primary_is_lo
     assert cluster.wait(lambda: any(units[n].node in others for n in table.actives(0)), 120)
 
 
+@pytest.mark.tier("all")
 def test_state_file_keeps_the_service_out_of_the_list_of_nodes():
     saved = json.loads(pack_admin_state(maintained().engine().table))
     assert (saved["maintenance"], saved["maintained"]) == ([], ["safSg=web,safApp=web"])
 
 
+@pytest.mark.tier("all")
 def test_command_that_is_invalid_when_it_is_delivered_is_not_acknowledged(monkeypatch):
     cluster = maintained()
     assert cluster.order(Operation.LOCK, "app") == "OK"
@@ -185,6 +191,7 @@ def test_command_that_is_invalid_when_it_is_delivered_is_not_acknowledged(monkey
     assert "it is not running" in cluster.order(Operation.MAINTENANCE_ON, "app")
 
 
+@pytest.mark.tier("all")
 def test_failed_node_check_does_not_move_the_service_that_it_runs_with():
     check = "node_check disk {\n space = /srv 10%\n every = 1s\n}\n"
     cluster = Failover(check + CONF.replace("with = base", "with = base\n node_checks = disk"))

@@ -56,6 +56,7 @@ class Cluster:
         assert self.events() == [(1, "runs"), (1, "ended"), (2, "runs")]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("count", "outages"), [(3, (0.7, 1, 2, 4)), (2, (0.7, 2, 4, 6))])
 @pytest.mark.parametrize("text", [web(), CHECKED.replace("TEST", "link = eth0")], ids=["address", "check"])
 def test_service_stays_when_its_cable_is_back(count, outages, text):
@@ -72,6 +73,7 @@ def test_service_stays_beside_a_node_of_the_previous_release(count):
     cluster.assert_unharmed()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("count", "outages"), [(3, (3, 4)), (2, (2.6, 3.5, 4.3, 6))])
 @pytest.mark.parametrize("rise", [1, 3])
 def test_ping_that_has_failed_during_the_outage_moves_nothing(count, outages, rise):
@@ -84,6 +86,7 @@ def test_ping_that_has_failed_during_the_outage_moves_nothing(count, outages, ri
         cluster.assert_unharmed()
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("count", [2, 3])
 def test_ping_that_still_fails_after_the_outage_moves_the_service(count):
     cluster = Cluster(count, CHECKED.replace("TEST", "ping = 192.0.2.254\n every = 800ms"))
@@ -107,6 +110,7 @@ def test_service_leaves_a_link_that_stays_down_when_the_ring_returns(count):
     cluster.assert_moves(within=0.6)
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("count", [2, 3])
 @pytest.mark.parametrize("up", [0.1, 0.6, 2, FLAPPING_TIME - 1])
 def test_service_leaves_a_cable_that_fails_again(count, up):

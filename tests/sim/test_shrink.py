@@ -128,6 +128,7 @@ def nobody_crashes(history: History) -> None:
             raise Violation("immortality", f"node {record.incarnation[0]} is gone", (record,))
 
 
+@pytest.mark.tier("all")
 def test_a_real_run_shrinks() -> None:
     seed = next(s for s in range(1, 50) if "crash" in verbs(make_plan(s)))
     plan = make_plan(seed)

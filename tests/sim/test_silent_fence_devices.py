@@ -350,6 +350,7 @@ def reload(cluster, name, keys):
     node.reload()
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("how", ["restart", "crash"])
 @pytest.mark.parametrize("rest", [variant(1), variant(5), 15])
 def test_new_daemon_during_the_wait_powers_no_node_off(how, rest):

@@ -82,6 +82,7 @@ def test_each_domain_has_a_gtid(pair):
     assert replica.gtid == "0-1-3,1-1-1"
 
 
+@pytest.mark.tier("all")
 def test_redis_continues_its_history_in_a_promotion_and_pings_advance_it():
     with databases(2, "redis") as cluster:
         first, second = cluster["node1"], cluster["node2"]

@@ -95,6 +95,7 @@ def test_level_that_fails_after_the_lease_is_the_last_and_restores_the_power():
     assert actions(cluster) == ["off", "on"]
 
 
+@pytest.mark.tier("all")
 def test_request_that_joins_after_the_lease_gets_all_levels():
     cluster, _ = past_the_lease(TWO_LEVELS)
     cluster.fence_devices.unreachable = {"board"}
@@ -138,6 +139,7 @@ CANCELLATIONS = {
 }
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("cause", CANCELLATIONS)
 def test_everything_but_the_lease_cancels(cause):
     cluster, off = past_the_lease()
@@ -165,6 +167,7 @@ def test_node_that_returns_and_is_lost_again_needs_a_new_off():
     assert first.agent_ended_at < second.at
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("event", ["reload", "continued-term"])
 def test_fence_outlasts(event):
     cluster, off = past_the_lease(nodes=5)
@@ -176,6 +179,7 @@ def test_fence_outlasts(event):
     assert cluster.fence_devices.slow_offs == [off]
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("how", ["restart", "leave", "power"])
 def test_fencer_that_ends_waits_for_nothing_and_leaves_no_proof(how):
     cluster, off = past_the_lease(nodes=5)
@@ -220,6 +224,7 @@ OBSTACLES = {
 }
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("obstacle", OBSTACLES)
 def test_on_is_not_repeated_after(obstacle):
     cluster = stopped_by_the_cloud()
@@ -228,6 +233,7 @@ def test_on_is_not_repeated_after(obstacle):
     assert actions(cluster) == ["off"]
 
 
+@pytest.mark.tier("all")
 def test_on_is_repeated_for_five_minutes_only():
     cluster = stopped_by_the_cloud()
     cluster.fence_devices.fails = True

@@ -9,6 +9,7 @@ from aisexec_tools.sim.plans.plan import PlanError, parse
 PLAN = "seed 1\nnodes 1 2 3\nheal 9\n0 start 1\n0 start 2\n2 slow-sync {} {} 5\n3 start 3\n"
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("node", "service"), [(1, "cmap"), (3, "msg")])
 def test_synchronisation_ends_when_the_service_is_released(node, service):
     result = run(parse(PLAN.format(node, service)))

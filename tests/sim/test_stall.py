@@ -55,6 +55,7 @@ def test_receiver_is_not_blamed_for_one_loss_and_a_bad_line_at_the_retransmittin
     assert_serves(cluster, "alpha")
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("keys", [AGENT, ()], ids=["fenced", "unfenced"])
 @pytest.mark.parametrize("sender", [1, 2])
 def test_two_nodes_blame_neither_end_and_one_goes_on(keys, sender):

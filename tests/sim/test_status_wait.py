@@ -72,6 +72,7 @@ def test_status_does_not_wait_for_a_failback_delay():
     cluster.run("status --wait")
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.parametrize("services", [COPIES, COPIES + FAILBACK], ids=["same", "changed"])
 def test_apply_succeeds_if_the_added_node_joins_at_once(seed, services):

@@ -282,6 +282,7 @@ def test_storage_fence_releases_nothing_of_a_node_without_a_lease():
     assert cluster.runs("web", "beta")
 
 
+@pytest.mark.tier("all")
 def test_lease_of_a_new_disk_ends_before_a_fresh_term_grants():
     assert_passes(NEW_DISK)
 
@@ -338,6 +339,7 @@ def test_fenced_node_retries_its_services_only_after_their_delay():
     assert not result.failed, result.what
 
 
+@pytest.mark.tier("all")
 def test_node_that_is_still_stopping_is_awaited_after_a_merge(monkeypatch):
     """The service `db` is made a plain agent here, which has no record of its replicas to protect it."""
     monkeypatch.setattr(workload, "REPLICA", replace(workload.REPLICA, standby=False, promotes=False))
@@ -348,6 +350,7 @@ def test_node_that_is_still_stopping_is_awaited_after_a_merge(monkeypatch):
     assert_passes(SLOW_STOP)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("restarted", [(1, 2, 3), (1, 2)], ids=["startup", "hello"])
 def test_no_timeout_overrides_a_member_whose_stop_has_failed(restarted):
     cluster = started(FENCE)
@@ -391,6 +394,7 @@ heal 40
 """
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("full", "lease"), [((1, 2), 3.2), ((1,), 23.0)])
 def test_longer_lease_is_used_only_once_disks_that_cover_have_it(full, lease):
     simulation = Simulation(parse(RELIED_NOT_STORED), trace=False)

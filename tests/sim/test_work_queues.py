@@ -41,6 +41,7 @@ heal 12.0
 """
 
 
+@pytest.mark.tier("all")
 @pytest.mark.tier("all", from_seed=6)
 @pytest.mark.parametrize("seed", [1, 4, 6])
 def test_workers_compete_for_jobs_under_faults(seed: int) -> None:

@@ -98,6 +98,7 @@ def test_node_with_a_longer_token_timeout_notices_a_partition_later() -> None:
     assert alone[1,] + 3 < alone[2,]
 
 
+@pytest.mark.tier("all")
 def test_power_cut_takes_ring_ids_back_but_keeps_stored_files() -> None:
     plan = parse(text(2, "3 leave 2\n5 rewind 1 2\n6 start 1\n7 lose 1\n8 start 1"))
     assert not run(plan).failed
