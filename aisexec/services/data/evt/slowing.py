@@ -6,7 +6,7 @@ delays an event, so a slowed publisher may exit, be killed or release a lock lik
 
 A slowed publisher is not stopped, and no response waits longer than DELAY_MAX. So its calls do not time out,
 its other threads can fetch events through the same connection, and two programs cannot block each other.
-An occasional publisher does not wait at all: a response is delayed only within DELAY_MAX of the previous one.
+An occasional publisher, whose last response is DELAY_MAX ago, does not wait at all, unless there are many.
 
 The events that are on their way when the slowing begins may not fit into the queue. That is why the queue of
 a subscriber that is BEHIND takes QUEUE_STRETCH times its limits.
@@ -52,7 +52,10 @@ CHARGED_EVENTS_MAX: Final = 4
 DELAY_MAX: Final = 0.1
 """The most seconds by which a response is delayed."""
 
-assert SLOWED_EVENT_TIME > EVENT_TIME, "the queue of a subscriber that is fast enough must shrink"
+SPARED_SHARE: Final = 0.25
+"""The part of the slowed rate that occasional publishers may add without waiting."""
+
+assert SLOWED_EVENT_TIME > (1 + SPARED_SHARE) * EVENT_TIME, "a fast enough subscriber must catch up"
 
 
 @dataclass(slots=True)
@@ -83,6 +86,8 @@ class Slowing:
         self._backlogs: dict[Connection, Backlog] = {}
         self._delayed: dict[Connection, Delayed] = {}
         """The delayed responses, in the order of their times."""
+        self._spared_until = 0.0
+        """The time until which the responses to occasional publishers have used up their share."""
         self._announced: set[ChannelKey] = set()
         """The channels for which this node's last message was SLOW."""
         self._unannounced: dict[ChannelKey, None] = {}
@@ -180,13 +185,15 @@ class Slowing:
             self._context.respond(conn.client.id, response)
             return
         now = self._context.now
-        if now >= conn.continued_at + DELAY_MAX:
+        # Every member may have publishers, so each takes only its share of the rate.
+        event_time = SLOWED_EVENT_TIME * len(self._context.members)
+        if now >= conn.continued_at + DELAY_MAX and self._spared_until < now + DELAY_MAX:
             conn.continued_at = now
+            self._spared_until = max(self._spared_until, now) + event_time / SPARED_SHARE
             self._context.respond(conn.client.id, response)
             return
         previous = next(reversed(self._delayed.values())).due if self._delayed else now
-        # Every member may have publishers, so each takes only its share of the rate.
-        cost = min(events.total(), CHARGED_EVENTS_MAX) * SLOWED_EVENT_TIME * len(self._context.members)
+        cost = min(events.total(), CHARGED_EVENTS_MAX) * event_time
         self._delayed[conn] = Delayed(response, min(previous + cost, now + DELAY_MAX), tuple(events))
         self._respond_later()
 

@@ -310,3 +310,16 @@ def test_occasional_publisher_never_waits(stage):
         stage.run(lambda due=due: heartbeat.context.now >= due)
     assert all(flood.is_busy for flood in floods)
     assert heartbeat.waited == 0
+
+
+@pytest.mark.tier("all")
+def test_many_occasional_publishers_are_slowed(stage):
+    Subscriber(stage, 2, PROMISED)
+    slowed(stage)
+    crowd = [Publisher(stage, 1, 0) for _ in range(40)]
+    for _ in range(3):
+        for publisher in crowd:
+            publisher.left = 1
+        due = stage.cluster.now + 2 * LONGEST_WAIT
+        stage.run(lambda due=due: stage.cluster.now >= due)
+    assert sum(publisher.waited > 0 for publisher in crowd) >= 20
