@@ -65,6 +65,12 @@ class Start(NamedTuple):
         modes = _CGROUP_MODE.findall(" ".join(self.arguments))
         return is_local_podman and bool(modes) and _IN_CALLERS_CGROUP.issuperset(modes)
 
+    @property
+    def ends_with_client(self) -> bool:
+        """True if an attached client leaves no container. Compose leaves those that a service depends on."""
+        is_compose = any(basename(word).endswith("compose") for word in self.client)
+        return self.verb == "run" and (not is_compose or "--no-deps" in self.arguments)
+
 
 def starts_in(command: Sequence[str]) -> Iterator[Start]:
     """Yield the starts of containers in a command, including those in a shell's script."""
@@ -110,7 +116,7 @@ def unstopped_container(properties: Mapping[str, str]) -> Start | None:
         # systemd waits for the commands of such a unit, and an attached `run` waits for its container's exit.
         is_awaited = properties.get("Type") == "oneshot" and not _MAY_DETACH.search(" ".join(command))
         for start in starts_in(command):
-            if not (start.stays_in_cgroup or (is_awaited and start.verb == "run")):
+            if not (start.stays_in_cgroup or (is_awaited and start.ends_with_client)):
                 return start
     return None
 

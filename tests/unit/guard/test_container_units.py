@@ -91,7 +91,9 @@ def test_container_that_nothing_stops_is_found(start, line):
     ("start", "is_left"),
     [
         ("/usr/bin/docker run --rm amazon/aws-cli route53 change-resource-record-sets", False),
-        ("/bin/sh -c cd /srv && docker compose run --rm migrate 2>&1", False),
+        ("/bin/sh -c cd /srv && docker compose run --rm --no-deps migrate 2>&1", False),
+        ("/usr/bin/docker compose run --rm migrate", True),
+        ("/usr/bin/podman-compose run --rm migrate", True),
         ("/usr/bin/docker run -itd nginx", True),
         ("/usr/bin/docker run --detach=true nginx", True),
         ("/usr/bin/docker run $OPTIONS nginx", True),
