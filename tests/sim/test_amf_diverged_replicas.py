@@ -320,3 +320,15 @@ def test_what_if_names_the_replica_that_a_write_of_its_own_has_put_ahead():
         (move,) = json.loads(cluster.aisctl("node what-if node1 --json").output)["moves"]
         cluster.play("power-off node1")
         assert move["to"] == cluster.wait_for_primary() == "node3"
+
+
+@pytest.mark.tier("all")
+def test_replica_with_many_own_writes_blocks_no_failover_beside_the_previous_release():
+    with databases(3) as cluster:
+        run_previous_release(cluster, "node3")
+        for _ in range(300):
+            cluster["node2"].write_as_root()
+        cluster["node1"].write(5)
+        cluster.play("run 15", "power-off node1")
+        assert cluster.wait_for_primary(60) == "node3"
+        assert not cluster.lost_rows()

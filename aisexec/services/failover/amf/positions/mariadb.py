@@ -188,6 +188,14 @@ def relay_log_of(position: str) -> str:
     return position.partition("+")[2]
 
 
+def without_taken_numbers(position: str) -> str:
+    """Return a position without the unapplied GTIDs whose numbers the server's own writes have taken."""
+    applied, _, unapplied = position.partition("+")
+    highest = _highest(_gtids(applied))
+    later = [gtid for gtid in _gtids(unapplied) if gtid.number > highest.get(gtid.domain, 0)]
+    return applied + (f"+{_text(later)}" if later else "")
+
+
 def without_repetitions(position: str) -> str:
     """Return a position that lists each GTID once, so that all of its domains count."""
     return "+".join(",".join(dict.fromkeys(part.split(","))) for part in position.split("+"))
@@ -354,9 +362,9 @@ def parse(output: str) -> ServerState:
     # A promotion can leave a relay log behind, which the server will never apply.
     if is_writable and not link.is_applying:
         unapplied = []
-    elif not (link.is_applying or link.error):  # otherwise a replica's own writes may have taken the numbers
-        unapplied = [gtid for gtid in unapplied if gtid.number > highest.get(gtid.domain, 0)]
     received = _text(applied) + (f"+{_text(unapplied)}" if unapplied else "")
+    if not (link.is_applying or link.error):  # only a replica that tries to apply them still lacks those
+        received = without_taken_numbers(received)
     if len(received) > POSITION_MAX:
         raise ValueError(f"the server's list of GTIDs has more than {POSITION_MAX} characters")
     return link._replace(
