@@ -21,6 +21,7 @@
 #include "ais_errors.h"
 
 #define TIMEOUT (60 * SA_TIME_ONE_SECOND)
+#define FRAGMENTED_SIZE 1000000
 #define IS(text) (strcmp(call, text) == 0)
 #define FOR_EACH_PAYLOAD for (uint32_t number = 0; memcpy(data, &number, sizeof number), number < count; number++)
 
@@ -51,6 +52,8 @@ static void use_cpg(void)
 	memcpy(group.value, name.value, name.length);
 	NEED(cpg_initialize(&handle, &callbacks));
 	NEED(cpg_join(handle, &group));
+	if (size > FRAGMENTED_SIZE) /* as with corosync, the delivery of its own join would interrupt the fragments */
+		NEED(cpg_dispatch(handle, CS_DISPATCH_ONE));
 	if (IS("cpg_zero_copy")) {
 		NEED(cpg_zcb_alloc(handle, size, &buffer));
 		FOR_EACH_PAYLOAD
