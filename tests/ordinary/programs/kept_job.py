@@ -8,9 +8,9 @@ import libais
 
 
 def shop():
-    backups = libais.connect().queue("backups")
+    archives = libais.connect().queue("archives")
     for number in world.requests():
-        backups.put(b"%d" % number)
+        archives.put(b"%d" % number)
 
 
 def handle(job):
@@ -20,7 +20,7 @@ def handle(job):
 
 
 def worker():
-    backups = libais.connect().queue("backups")
+    archives = libais.connect().queue("archives")
     world.ready()
-    for job in backups:
+    for job in archives:
         threading.Thread(target=handle, args=(job,)).start()

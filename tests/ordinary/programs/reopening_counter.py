@@ -8,12 +8,12 @@ import libais
 def cashier():
     cluster = libais.connect()
     for _ in world.requests():
-        with cluster.lock("till"), cluster.settings("till") as till:
-            till["total"] = b"%d" % (int(till.get("total", b"0")) + 1)
+        with cluster.lock("safe"), cluster.settings("safe") as safe:
+            safe["total"] = b"%d" % (int(safe.get("total", b"0")) + 1)
 
 
 def auditor():
     cluster = libais.connect()
     for _ in world.afterwards():
-        with cluster.settings("till") as till:
-            world.show(int(till.get("total", b"0")))
+        with cluster.settings("safe") as safe:
+            world.show(int(safe.get("total", b"0")))
