@@ -10,7 +10,7 @@ import libais
 
 async def claim(cluster, shard):
     with contextlib.suppress(libais.errors.NoResourcesError):
-        return await cluster.lock(f"shard/{shard}", timeout=0)
+        return await cluster.lock(f"shard/{shard}", timeout=3)
 
 
 async def claimer():
