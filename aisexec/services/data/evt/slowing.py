@@ -6,7 +6,7 @@ delays an event, so a slowed publisher may exit, be killed or release a lock lik
 
 A slowed publisher is not stopped, and no response waits longer than DELAY_MAX. So its calls do not time out,
 its other threads can fetch events through the same connection, and two programs cannot block each other.
-An occasional publisher, whose last response is DELAY_MAX ago, does not wait at all, unless there are many.
+A publisher that has paused for DELAY_MAX does not wait, as long as all such events fit into SPARED_SHARE.
 
 The events that are on their way when the slowing begins may not fit into the queue. That is why the queue of
 a subscriber that is BEHIND takes QUEUE_STRETCH times its limits.
