@@ -53,6 +53,8 @@ class StepRunner:
         network = self.network
         network.recording = any(step.verb == "replay" for step in self.plan.steps)
         used = {step.arguments[2] for step in self.plan.steps if step.verb == "use"}
+        if any(step.verb == "lck.job" for step in self.plan.steps):
+            used.add("ckpt")  # a cron job keeps its record in a checkpoint
         network.services = tuple(sorted(used - {"cpg"}))
         for step in self.plan.steps:
             try:
