@@ -27,6 +27,8 @@ RESUME_TIME = 0.5
 ARP_INTERVAL = 1.0
 """Linux forgets its neighbours when it loses the carrier, and then asks for them this often."""
 
+FLAPS_MAX = 3
+
 SERVICE = f"""
 service web {{
     address = {VIRTUAL}/24
@@ -119,10 +121,15 @@ def test_virtual_ip_stays_when_its_cable_is_back(tmp_path, names, outages):
 
 @pytest.mark.parametrize("names", [PAIR, THREE], ids=["two", "three"])
 def test_virtual_ip_leaves_a_cable_that_keeps_flapping(tmp_path, names):
+    """ARP can delay the node's return until its link counts as recovered. The next flap moves the IP."""
     with running(tmp_path, names) as site:
         site.pull(["alpha"], 1.0)
         time.sleep(0.8)
-        site.pull(["alpha"], 1.0)
+        for _ in range(FLAPS_MAX):
+            site.pull(["alpha"], 1.0)
+            site.wait(lambda: site.holders() != ["alpha"] or site.is_healthy())
+            if site.holders() != ["alpha"]:
+                break
         site.wait(lambda: site.holders() == ["beta"] and site.events() == ["alpha started", "beta started"])
 
 
