@@ -273,6 +273,10 @@ class ServiceContext:
         for service in self._executive.services.values():
             service.on_nodes_off(nodes)
 
+    def report_quorate_peers(self) -> None:
+        for service in self._executive.services.values():
+            service.on_quorate_peers()
+
     def report_device_vote(self, votes: bool) -> None:
         for service in self._executive.services.values():
             service.on_device_voted(votes)

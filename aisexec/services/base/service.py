@@ -267,6 +267,9 @@ class Context(Protocol):
     def report_nodes_off(self, nodes: Set[int]) -> None:
         """Tell the quorum provider which absent nodes the ledger knows to be powered off."""
 
+    def report_quorate_peers(self) -> None:
+        """Tell the quorum provider that this node lacks quorum although its ring has a term."""
+
     def report_device_vote(self, votes: bool) -> None:
         """Tell all services whether the quorum device votes for this node."""
 
@@ -490,6 +493,9 @@ class Service:
 
     def on_nodes_off(self, nodes: Set[int]) -> None:
         """Handle `Context.report_nodes_off`."""
+
+    def on_quorate_peers(self) -> None:
+        """Handle `Context.report_quorate_peers`."""
 
     def on_device_voted(self, votes: bool) -> None:
         """Handle a poll of the quorum device. If it does not vote for this node, it may vote for others."""

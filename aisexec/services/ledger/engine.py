@@ -327,6 +327,8 @@ class Ledger(Service):
             self._timer = context.call_later(due_at - context.now + 1e-6, self._update)
         self.explain.publish(decision)
         self._announce(decision)
+        if facts.ring.stage.has_term and not facts.is_quorate:
+            context.report_quorate_peers()
 
     def _announce(self, decision: Decision) -> None:
         if decision != self.decision:

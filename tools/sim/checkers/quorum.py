@@ -4,7 +4,7 @@ All votes are expected, so any two quorate views must share a member.
 
 With wait_for_all, members may disagree, as in corosync. A formerly quorate node whose synchronisation in a
 ring of its own was interrupted still reports quorum in its last message about the old ring. The others then
-stop waiting, while that node has recounted and waits for all.
+stop waiting, while that node has recounted and waits for all until the ring has a term.
 
 With auto_tie_breaker, each node takes the tie breaker from its own last majority, again as in corosync. Nodes
 that come from different majorities, or from none, may then disagree about a half, and two halves may have
