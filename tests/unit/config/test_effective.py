@@ -289,10 +289,10 @@ def test_multicast_group_is_derived_from_the_cluster_name() -> None:
 
 
 @pytest.mark.tier("all")
-@given(st.text(), st.sampled_from([4, 6]), st.integers(0, 7))
-def test_group_is_always_multicast(name: str, family: int, link: int) -> None:
+@given(st.text(), st.sampled_from([4, 6]))
+def test_group_is_always_multicast(name: str, family: int) -> None:
     text = name.encode("utf-8", "replace").decode()
-    group = ipaddress.ip_address(cluster_mcast_address(text, family, link))
+    group = ipaddress.ip_address(cluster_mcast_address(text, family))
     assert group.is_multicast
     assert group.version == family
 
