@@ -4,8 +4,8 @@ The order has two limits. A node fences only after its services have synchronise
 wins if that takes longer than `fence_delay`.
 
 And a node that has left cleanly or was fenced counts as off until it has rejoined, so its peer does not fence
-it. But it has quorum a few token rotations before the end of its join, or from its start with
-`wait_for_all: 0`. If the link fails in between, it fences its peer after one lease.
+it. But it has quorum before its services have synchronised, or from its start with `wait_for_all: 0`. If the
+link fails in between, it fences its peer after one lease.
 """
 
 from __future__ import annotations

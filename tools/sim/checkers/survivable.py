@@ -34,6 +34,9 @@ RESTART_MAX: Final = 4.0
 FLAPPING_TIME: Final = 10.0
 """A link that fails again within this many seconds is flapping, and its services may move."""
 
+SYNC_END_TIME: Final = 0.2
+"""The seconds in which the remaining services synchronise, once the slow one has finished."""
+
 DATA_SERVICES: Final = ("ckpt", "clm", "evt", "lck", "msg", "amf")
 """The services that synchronise after the ledger."""
 
@@ -153,7 +156,7 @@ def _spread(steps: Sequence[_Step], back_at: float) -> float:
 
 def _has_slow_sync(history: History, begin: float, end: float) -> bool:
     holds = ((at, float(arguments[2])) for at, verb, arguments in history.steps if verb == "slow-sync")
-    return any(at < end and begin < at + seconds for at, seconds in holds)
+    return any(at < end and begin < at + seconds + SYNC_END_TIME for at, seconds in holds)
 
 
 def _next_start(history: History, nodeid: int, at: float) -> float:

@@ -147,7 +147,7 @@ class _Story:
         """Cut the idle node off for so long that it is fenced."""
         is_race = len(self.nodes) == 2 and bool(self.setup.fence) and not self.setup.shared
         if is_race:
-            self.at = max(self.at, self.synchronised_at + MARGIN)
+            self.at = max(self.at, self.synchronised_at + survivable.SYNC_END_TIME + MARGIN)
         self._pull_cables({self.idle: self.draw.choice(LONG_ABSENCES[1:])}, is_race=is_race)
         self._start(self.idle)
 
