@@ -69,8 +69,15 @@ def test_seeds_that_once_failed(seed: int, profile: str) -> None:
 
 
 @pytest.mark.tier("all")
-def test_seed_that_pauses_the_sender_of_an_alert() -> None:
-    check(111394653, "snapshots")
+@pytest.mark.parametrize(
+    ("seed", "profile"),
+    [
+        (111394653, "snapshots"),  # the sender of an alert is paused
+        (439772728, "database"),  # the primary fails while a replica's post-promote waits for its link
+    ],
+)
+def test_seeds_that_once_failed_with_their_own_fence_devices(seed: int, profile: str) -> None:
+    check(seed, profile)
 
 
 def tier_of(file: Path) -> str:

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple, Protocol, Self
 from aisexec_tools.sim.cluster import attribute_commands
 from aisexec_tools.sim.cluster.data_witness import Witness
 from aisexec_tools.sim.guard.machine import Thing
+from aisexec_tools.sim.guard.processes import Process
 
 TICK: Final = 0.1
 """The seconds between two steps of a running server's own work."""
@@ -125,6 +126,8 @@ class Database(ABC):
         """The seconds that a query for the position takes. With infinity it hangs until this changes."""
         self.query_error = ""
         """The message with which a query for the position fails."""
+        self.waiting_action: Process | None = None
+        """The agent's last action that had to wait for the link to the primary."""
 
         self.witness = Witness(self)
         self._connection: Connection | None = None

@@ -96,6 +96,7 @@ def _follow_primary(process: Process, server: Redis, env: Mapping[str, str]) -> 
 
     def await_link() -> None:
         if primary and not server.is_connected:
+            server.waiting_action = process
             process.after(LINK_POLL, await_link)
         else:
             process.exit()

@@ -61,8 +61,12 @@ def put_to_the_test(site: Site, plan: Plan, operator: Operator, terminal: Termin
     )
     site.mark(None, "fault", f"trial: destroy {node.name}; {reading.health.summary}; {moves}")
     site.do(node.destroy)
-    slow = slowness(site, plan, is_fenced=site.history.has_fence)
-    until = began + max((move.seconds for move in moves), default=0.0) + slow + OVERTIME
+    # An election needs every replica's position, and a replica's agent runs one action at a time.
+    actions = [server.waiting_action for server in servers if server.runs and server.waiting_action]
+    site.wait(SLOW_SERVER_MAX, lambda: not any(action.is_alive for action in actions))
+    predicted = began + max((move.seconds for move in moves), default=0.0)
+    slow = max(0.0, site.now - predicted) + slowness(site, plan, is_fenced=site.history.has_fence)
+    until = predicted + slow + OVERTIME
     awaited = [move.service for move in moves if move.target]
     while site.now < until and not all(map(probes.host_of, awaited)):
         site.wait(0.5)
