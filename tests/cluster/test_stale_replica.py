@@ -1,4 +1,4 @@
-"""A primary whose state disk was full keeps its rows when both nodes lose power in turn."""
+"""A replicated service on real nodes of which one has a full state disk."""
 
 import subprocess
 from contextlib import suppress
@@ -11,6 +11,8 @@ from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
 from tests.harness.ocf import installed_agent
 from tests.harness.power import lose_power
+from tests.harness.shared.cluster.aisctl import aisctl
+from tests.harness.small_disk import SmallDisk
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0
@@ -75,3 +77,24 @@ def test_primary_with_a_full_state_disk_is_promoted_again(cluster, tmp_path):
     (tmp_path / "node2.slow").unlink()
     wait_until(lambda: len(promotions.read_text().split()) > 1, TIMEOUT, first.log.text)
     assert promotions.read_text().split() == ["node1", "node1"]
+
+
+@pytest.mark.tier("all")
+@pytest.mark.needs("mounts")
+def test_what_if_names_the_full_disk_that_a_promotion_would_wait_for(tmp_path):
+    need("aaa")
+    script = AGENT.replace("PLACE", str(tmp_path))
+    with installed_agent("Rows", script) as agent, Cluster("aaa", tmp_path, Settings()) as cluster:
+        for node in cluster.nodes.values():
+            (node.directory / "amf.conf").write_text(f"service db {{\n agent = {agent}\n standby = all\n}}\n")
+            (tmp_path / f"node{node.nodeid}.rows").write_text(str(100 - node.nodeid))
+        disk = SmallDisk(cluster[3], "64m")
+        cluster.start()
+        cluster[1].log.wait_for("db on node1: active", TIMEOUT)
+
+        def prediction():
+            return aisctl(cluster[2], "node what-if node1", None)
+
+        wait_until(lambda: "node2" in prediction(), TIMEOUT, prediction)
+        disk.leave_room(0)
+        wait_until(lambda: "node3 cannot write to its state directory" in prediction(), TIMEOUT, prediction)

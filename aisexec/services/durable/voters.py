@@ -86,6 +86,15 @@ def current_voters(context: Context) -> VoterSet:
     return configured._replace(needed=min(configured.needed, lowered))
 
 
+def are_enough_disks(context: Context, disks: Set[int], members: Set[int]) -> bool:
+    """Return True if these are the disks of all `members`, or if any possible quorum has one of them."""
+    if disks >= members:
+        return True
+    voter_set = voters(context)
+    diskless = set(context.members) - context.aisexec_members
+    return voter_set.of(disks | diskless) + voter_set.device >= voter_set.needed
+
+
 def _votes_of(context: Context, nodeid: int, place: int) -> int:
     configured = context.map.number(f"nodelist.node.{place}.quorum_votes", 1)
     return max(configured, context.map.number(f"{VOTES_PREFIX}{nodeid}", 0))

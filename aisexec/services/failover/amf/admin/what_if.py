@@ -83,8 +83,9 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
         elected = {group.number for group in needed if group.leader_check}
         needs_election = bool(elected) and any(move.source.group in elected for move in moves)
         numbers = {group.number for group in needed}
-        successors = (move.target for move in moves if move.target and move.target.group in numbers)
+        successors = [move.target for move in moves if move.target and move.target.group in numbers]
         waits_for_data = (failover_wait(table, successor, lost) for successor in successors)
+        awaited_disks = (health.awaited_disks(cluster.groups[one.group], lost) for one in successors)
         if target is None:
             yield row._replace(note=_without_target(view, cluster.groups[source.group], lost, then))
         elif table.is_in_maintenance(target.nodeid):
@@ -97,6 +98,8 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
             yield row._replace(note=doubt)
         elif wait := next(filter(None, waits_for_data), ""):
             yield row._replace(note=f"nobody: {wait}")
+        elif disks := next(filter(None, awaited_disks), None):
+            yield row._replace(note=f"nobody: {view.named(disks)} cannot write to its state directory")
         elif release is Release.OPERATOR:
             note = f"nobody until {takeover.ledger.fences.name_of(nodeid)} is confirmed off"
             if by_design is Release.FENCE:

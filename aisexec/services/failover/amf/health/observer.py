@@ -14,6 +14,7 @@ from aisexec.services.configuration.definitions.warning import WARNING_KEY
 from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.disk.engine import DiskMonitor
 from aisexec.services.durable.engine import Durable
+from aisexec.services.durable.voters import are_enough_disks
 from aisexec.services.failover.amf.cluster.exit.last_vote import are_shutdowns_announced
 from aisexec.services.failover.amf.cluster.restarts import restart_warnings
 from aisexec.services.failover.amf.cluster.status import NodeStatus
@@ -210,6 +211,16 @@ class Observer:
         survivors = frozenset(self._context.members).difference(lost)
         explain = self._ledger.explain
         return bool(survivors) and explain.would_have_term(survivors, self._quorum.forecast(survivors))
+
+    def awaited_disks(self, group: Group, lost: Set[int]) -> Set[int]:
+        """Return the nodes whose bad disks would keep a group's next primary from being stored."""
+        table = self._status.table
+        is_elected_in_store = group.leader_check and self._context.map.text("kv.leader_key")
+        if not (table.guards_replicas(group) or is_elected_in_store):
+            return set()
+        survivors = table.present - lost
+        bad = survivors & self._disks.faults.keys()
+        return set() if are_enough_disks(self._context, survivors - bad, survivors) else bad
 
     def would_stop_services(self, leaving: Set[int]) -> bool:
         """Return True if the shutdown of these nodes would first stop the services of the others."""
