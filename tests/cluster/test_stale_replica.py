@@ -97,4 +97,4 @@ def test_what_if_names_the_full_disk_that_a_promotion_would_wait_for(tmp_path):
 
         wait_until(lambda: "node2" in prediction(), TIMEOUT, prediction)
         disk.leave_room(0)
-        wait_until(lambda: "node3 cannot write to its state directory" in prediction(), TIMEOUT, prediction)
+        wait_until(lambda: "state directory on node3 is not writable" in prediction(), TIMEOUT, prediction)

@@ -19,7 +19,7 @@ def test_promotion_waits_for_the_disk_of_the_third_node():
     successor = successors(cluster, database.first)["db"]
     (third,) = set(database.others) - {successor}
     fill(cluster, third)
-    note = f"nobody: {third} cannot write to its state directory"
+    note = f"nobody: the state directory on {third} is not writable"
     assert successors(cluster, database.first)["db"] == note
     cluster.node(database.first).power_off()
     assert not cluster.wait(lambda: database.primaries, 2 * SETTLING)
@@ -44,5 +44,5 @@ def test_election_waits_for_a_disk_only_if_it_uses_the_store():
     assert successors(cluster, "beta") == {"db": "alpha", "app": "alpha", "elector": "nobody"}
     for node in cluster.nodes.values():
         node.executive.map.set("kv.leader_key", text("/service/shop/leader"))
-    note = "nobody: gamma cannot write to its state directory"
+    note = "nobody: the state directory on gamma is not writable"
     assert successors(cluster, "beta") == {"db": note, "app": note, "elector": "nobody"}

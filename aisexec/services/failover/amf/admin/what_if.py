@@ -99,7 +99,7 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
         elif wait := next(filter(None, waits_for_data), ""):
             yield row._replace(note=f"nobody: {wait}")
         elif disks := next(filter(None, awaited_disks), None):
-            yield row._replace(note=f"nobody: {view.named(disks)} cannot write to its state directory")
+            yield row._replace(note=f"nobody: the state directory on {view.named(disks)} is not writable")
         elif release is Release.OPERATOR:
             note = f"nobody until {takeover.ledger.fences.name_of(nodeid)} is confirmed off"
             if by_design is Release.FENCE:
