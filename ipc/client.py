@@ -40,7 +40,7 @@ LISTENING_PAUSE: Final = 0.1
 """The seconds that a starting daemon may need between opening its first and its last service."""
 
 TOO_OLD: Final = (
-    "the running daemon is older than aisexec 2.0.0. Upgrade it as the manual's page 'Older releases'"
+    "the running daemon is older than aisexec 2.1.0. Upgrade it as the manual's page 'Older releases'"
     " describes, or use the libais and commands of its own release"
 )
 """The advice if the daemon lacks KEEPS_BACKLOGS, or a request that the library needs."""

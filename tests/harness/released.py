@@ -23,11 +23,11 @@ OLD_GUARD = "394ec47f"
 OLDEST_LIBRARY = "a0f34fee"
 """Release 1.11.0, the oldest one whose library is said to work."""
 
-REFUSED = "3281579a"
-"""Release 1.13.0, the newest one that cannot share a ring with this one."""
+REFUSED = "8b465906"
+"""Release 2.0.0, the newest one that cannot share a ring with this one."""
 
-PREVIOUS = "8b465906"
-"""Release 2.0.0, from which a rolling upgrade is supported."""
+PREVIOUS = "2b9d211bf"
+"""Release 2.1.0, from which a rolling upgrade is supported."""
 
 BUILD_TIMEOUT = 1500.0
 """The timeout in seconds for one build on a busy machine."""

@@ -102,10 +102,11 @@ HAS_CHARTERS: Final = 1
 """Value of the word before that one. Earlier releases refuse a node that sends 0."""
 LEVEL_2_0_0: Final = 11
 LEVEL_2_1_0: Final = 12
+LEVEL_2_2_0: Final = 13
 """The protocol level of each release. A new rule compares `Context.protocol_level` with one of these."""
-PROTOCOL_LEVEL: Final = LEVEL_2_1_0
+PROTOCOL_LEVEL: Final = LEVEL_2_2_0
 """Value of the word before HAS_CHARTERS. No rule may compare with it, because it changes with the release."""
-OLDEST_LEVEL: Final = LEVEL_2_0_0
+OLDEST_LEVEL: Final = LEVEL_2_1_0
 """A node that sends a lower level is refused."""
 BARRIER = Layout(Barrier, align=8)
 
