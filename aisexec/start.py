@@ -31,7 +31,6 @@ from aisexec.host.journal_writer import JournalWriter
 from aisexec.host.lazy_programs import LazyPrograms
 from aisexec.host.lock import LockError, NodeLock
 from aisexec.host.machine import LocalMachine
-from aisexec.host.outdated_guard import refuse_outdated_guard
 from aisexec.host.pidfile import PidFile
 from aisexec.host.process_name import set_process_name
 from aisexec.host.realtime import Scheduling, apply_scheduling, lock_memory, parse_priority, raise_open_files
@@ -164,7 +163,6 @@ def _serve(
         state_dir = enter_state_directory(config.system.state_dir, creates=not config.nodes)
         lock = NodeLock(state_dir)
         lock.acquire()
-        refuse_outdated_guard(state_dir)
         # A daemon with private sockets runs beside the machine's own, and must not be mistaken for it.
         is_private = socket_directory() is not None
         if not is_private:

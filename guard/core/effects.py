@@ -163,9 +163,6 @@ class ResetDropIns(NamedTuple):
 
 # Virtual IPs.
 
-UNKNOWN_DEVICE: Final = -1
-"""The interface index of an address in the record of a guard before release 1.6.0."""
-
 
 class ProbeAddress(NamedTuple):
     """Find an address's device, and check that no host has the address. AddressProbed answers."""

@@ -164,11 +164,10 @@ class Guard:
         context.now = now
         self._has_executive = has_executive
         context.named_units = records.member(record, "named_units", dict)
-        resources = [context.add(resource) for resource in records.resources_after_crash(record)]
+        for resource in records.resources_after_crash(record):
+            context.add(resource)
         add_missing_disks(context)
-        older = records.plans_before_release_1_6(record, resources, DEFAULT_TIMEOUT)
-        older_plans = {plan.component: plan for plan in older}
-        self._stops.plans = older_plans | records.plans_from(record)
+        self._stops.plans = records.plans_from(record)
         leftovers = context.add(
             Processes(component=LEFTOVERS, state=HELD, role=Role.ACTION, is_executed=True)
         )

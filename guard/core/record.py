@@ -13,11 +13,9 @@ from typing import Any, Final
 from aisexec_guard.core.addresses import Address
 from aisexec_guard.core.commands import StopCommand
 from aisexec_guard.core.delegated_disks import DelegatedDisk
-from aisexec_guard.core.effects import UNKNOWN_DEVICE
 from aisexec_guard.core.mounts import FileSystem
 from aisexec_guard.core.processes import Processes
 from aisexec_guard.core.resource import HELD, Resource
-from aisexec_guard.core.unit_names import unit_stopped_by
 from aisexec_guard.core.units import Unit
 from aisexec_guard.protocol import StopPlan
 
@@ -77,7 +75,7 @@ def resource_from(members: object) -> Resource | None:
 
 def resources_after_crash(record: Json) -> Iterator[Resource]:
     """Yield the resources of a record. Malformed entries are skipped, and the others still released."""
-    for members in (*member(record, "resources", list), *_before_release_1_6(record)):
+    for members in member(record, "resources", list):
         resource = resource_from(members)
         if isinstance(resource, FileSystem):
             resource.is_lost = True
@@ -97,46 +95,6 @@ def plans_from(record: Json) -> dict[str, StopPlan]:
 def member(record: Json, name: str, kind: type) -> Any:
     """Return a member, or an empty value if it is missing or of another type."""
     return value if isinstance(value := record.get(name), kind) else kind()
-
-
-def _before_release_1_6(record: Json) -> Iterator[Json]:
-    # That record names no component for an address or a mount, and its stop order spans all services.
-    for component, ending in member(record, "endings", dict).items():
-        match ending:
-            case [[*_, str()] as argv, _] if unit := unit_stopped_by(argv):
-                yield {"kind": "unit", "component": component, "name": unit}
-            case [argv, env]:
-                is_last = component in member(record, "last", list)
-                yield {
-                    "kind": "command",
-                    "component": component,
-                    "argv": argv,
-                    "env": env,
-                    "is_last": is_last,
-                }
-    for address in member(record, "addresses", list):
-        yield {"kind": "address", "component": address, "address": address, "interface": UNKNOWN_DEVICE}
-    for mount in member(record, "mounts", list):
-        match mount:
-            case [directory, source]:
-                where = {"component": directory, "directory": directory, "source": source}
-                yield {"kind": "mount", "is_attempted": True, **where}
-
-
-def plans_before_release_1_6(record: Json, resources: Iterable[Resource], timeout: float) -> list[StopPlan]:
-    """Return the order of an older guard: all commands, then all unmounts, then the commands marked last."""
-    if "resources" in record:  # only the records of later releases have this member
-        return []
-    plans = []
-    for resource in resources:
-        if isinstance(resource, FileSystem):
-            position = 1
-        elif isinstance(resource, StopCommand) and resource.is_last:
-            position = 0
-        else:
-            position = 2
-        plans.append(StopPlan(resource.component, "", position, [], timeout))
-    return plans
 
 
 def _is_like(value: object, example: object) -> bool:

@@ -30,7 +30,7 @@ from contextlib import contextmanager, suppress
 from functools import cache, cached_property, partial
 from typing import Final, NamedTuple, TypeVar
 
-from aisexec_guard.core.effects import UNKNOWN_DEVICE, AssignAddress, ProbeAddress, WithdrawAddress
+from aisexec_guard.core.effects import AssignAddress, ProbeAddress, WithdrawAddress
 from aisexec_guard.core.events import AddressConflict, AddressProbed, AddressSeen, Event
 from aisexec_guard.kernel.loop import Loop, Timer, now
 from aisexec_guard.kernel.neighbours import Device, Neighbours, describe
@@ -515,7 +515,7 @@ def _leftovers(left: VirtualIp, interface: int, state: NetworkState, in_use: set
         each
         for each in state.by_address[left.address]
         if each.prefix == 8 * len(left.address) and not each.permanent
-        and interface in (UNKNOWN_DEVICE, each.device) and each not in in_use
+        and each.device == interface and each not in in_use
     ]  # fmt: skip
 
 

@@ -270,12 +270,12 @@ def test_parent_unmounts_when_guard_and_executive_are_both_killed(machine):
     assert last.read_text() == "32\n"
 
 
-def test_record_of_release_1_5_0_is_released(machine):
+def test_recorded_mount_without_an_identity_is_released(machine):
     machine.guard.close()
     machine.call("mount", machine.disk, machine.place)
-    machine.path(machine.record).write_text(
-        json.dumps({"mounts": [[str(machine.place), machine.disk]], "lease": 0.0})
-    )
+    where = {"component": "disk", "directory": str(machine.place), "source": machine.disk}
+    record = {"resources": [{"kind": "mount", "is_attempted": True, **where}]}
+    machine.path(machine.record).write_text(json.dumps(record))
     machine.guard = machine.start()
     assert not machine.mounted()
 

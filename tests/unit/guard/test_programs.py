@@ -52,7 +52,7 @@ def record(request, tmp_path):
         abilities.require("cgroups")
         groups = next(filter(cgroups.create, cgroups.own_cgroup(f"test-{uuid.uuid4()}")))
         cgroups.remove(groups)
-    path.write_text(json.dumps({"groups": groups, "addresses": [], "endings": {}}))
+    path.write_text(json.dumps({"groups": groups}))
     return path
 
 

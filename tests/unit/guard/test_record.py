@@ -1,4 +1,4 @@
-"""Tests of reading the guard's record, also that of releases before 1.6.0."""
+"""Tests of reading the guard's record."""
 
 import json
 
@@ -6,18 +6,19 @@ import pytest
 
 from aisexec_guard.core.guard import Guard
 from aisexec_guard.kernel.record_file import RecordFile
-from aisexec_guard.protocol import KILL_UNIT
 
-OLD = {
+RECORD = {
     "groups": "/sys/fs/cgroup/test",
-    "addresses": ["192.0.2.1/24"],
-    "endings": {"web": [["stop", "now"], {"A": "b"}], "db": [["sh", *KILL_UNIT, "db.service"], {}]},
-    "last": ["web"],
-    "mounts": [["/srv", "/dev/test"]],
-    "lease": 5.0,
+    "resources": [
+        {"kind": "command", "component": "web", "argv": ["stop", "now"], "env": {"A": "b"}, "is_last": True},
+        {"kind": "unit", "component": "db", "name": "db.service"},
+        {"kind": "address", "component": "ip", "address": "192.0.2.1/24", "interface": 2},
+        {"kind": "mount", "component": "srv", "directory": "/srv", "source": "/dev/x", "is_attempted": True},
+    ],
+    "plans": [["web", "shop", 0, [], 30.0]],
+    "named_units": {"db.service": 1},
 }
-NAMES = {"addresses": {"192.0.2.1/24"}, "endings": {"web", "db"}, "mounts": {"/srv"}}
-ALL = set().union(*NAMES.values())
+ALL = {"web", "db", "ip", "srv"}
 
 
 def reloaded(record):
@@ -31,12 +32,11 @@ def components(record):
     return {one["component"] for one in reloaded(record)["resources"]}
 
 
-def test_old_record_is_read_whole_and_survives_another_crash():
-    record = reloaded(OLD)
+def test_record_is_read_whole_and_survives_another_crash():
+    record = reloaded(RECORD)
     by_name = {one["component"]: one for one in record["resources"]}
-    assert by_name["web"] | {"argv": ["stop", "now"], "env": {"A": "b"}, "is_last": True} == by_name["web"]
-    assert (by_name["db"]["kind"], by_name["db"]["name"]) == ("unit", "db.service")
-    assert (by_name["/srv"]["source"], by_name["192.0.2.1/24"]["kind"]) == ("/dev/test", "address")
+    for written in RECORD["resources"]:
+        assert written.items() <= by_name[written["component"]].items()
     assert reloaded(record) == record
 
 
@@ -47,21 +47,20 @@ def test_unreadable_file_is_an_empty_record(tmp_path, content):
 
 
 @pytest.mark.parametrize("value", [None, True, [None], [[1, 2]], {"web": 1}])
-@pytest.mark.parametrize("name", OLD)
+@pytest.mark.parametrize("name", ["groups", "plans", "named_units"])
 def test_mistyped_member_does_not_lose_the_others(name, value):
-    assert components(OLD | {name: value}) == ALL - NAMES.get(name, set())
+    assert components(RECORD | {name: value}) == ALL
+
+
+@pytest.mark.parametrize("value", [None, True, [None], [[1, 2]], {"web": 1}])
+def test_mistyped_resources_are_skipped(value):
+    assert not components(RECORD | {"resources": value})
 
 
 def test_malformed_entries_do_not_lose_the_others():
-    bad = {"a": [[], {}], "b": [[1], {}], "c": [["stop"], {"A": 1}], "d": [["stop"]]}
-    old = OLD | {
-        "addresses": [7, "192.0.2.1/24"],
-        "endings": bad | OLD["endings"],
-        "last": ["a", [], "unknown", "web"],
-        "mounts": [["/half"], "ab", ["/srv", "/dev/test"]],
-    }
-    assert components(old) == ALL
-    new = reloaded(OLD)
+    new = reloaded(RECORD)
+    commands = {"argv": []}, {"argv": [1]}, {"argv": ["stop"], "env": {"A": 1}}
+    new["resources"] += [{"kind": "command", "component": "bad", **members} for members in commands]
     new["resources"] += [None, {"kind": []}, {"kind": "later"}, {"kind": "mount", "mount_id": "1"}]
     new["resources"][0]["member of a later release"] = 1
     new["plans"] += [[], None, ["web", 1, 2, 3, 4]]

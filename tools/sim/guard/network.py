@@ -8,7 +8,6 @@ from math import inf
 from typing import Final
 
 from aisexec_guard.core.effects import (
-    UNKNOWN_DEVICE,
     AssignAddress,
     ProbeAddress,
     RenewAddresses,
@@ -146,7 +145,7 @@ class Network:
     def _withdraw(self, effect: WithdrawAddress, *, fails: bool) -> AddressSeen:
         self._wanted.pop(effect.resource, None)
         for key in list(self.addresses):
-            if key[1] == effect.address and effect.interface in (key[0], UNKNOWN_DEVICE):
+            if key == (effect.interface, effect.address):
                 if fails:
                     return AddressSeen(effect.resource, key[0], f"{effect.address} cannot be removed")
                 if not self.addresses[key].component:
