@@ -43,7 +43,7 @@ TOO_OLD: Final = (
     "the running daemon is older than aisexec 2.1.0. Upgrade it as the manual's page 'Older releases'"
     " describes, or use the libais and commands of its own release"
 )
-"""The advice if the daemon lacks KEEPS_BACKLOGS, or a request that the library needs."""
+"""The advice if the daemon lacks KEEPS_BACKLOGS, or the feature level that work queues need."""
 
 
 def connect(

@@ -38,13 +38,10 @@ DELAY_MAX: Final = 365 * 24 * 3600 * 1000
 DOUBLINGS_MAX: Final = 64
 """This many doublings take a millisecond far beyond DELAY_MAX, and cannot overflow a float."""
 
-OLDEST_FEATURE_LEVEL: Final = 3
-"""The feature level of release 2.0.0.  The library refuses a lower one, which the handshake cannot tell."""
+OLDEST_FEATURE_LEVEL: Final = 4
+"""The feature level of release 2.1.0.  The library refuses a lower one, which the handshake cannot tell."""
 
-CAN_RETURN: Final = 4
-"""The lowest feature level of a daemon that knows RETURN."""
-
-FEATURE_LEVEL: Final = CAN_RETURN
+FEATURE_LEVEL: Final = 4
 """The feature level of this daemon."""
 
 UNCOUNTED_MAX: Final = 1024
@@ -93,7 +90,7 @@ class WorkRequest(IntEnum):
     RETURN = 52
     """Abandons the deliveries whose tags follow, but makes no job a dead letter.
 
-    It has no RESULT, and needs the feature level CAN_RETURN.
+    It has no RESULT.
     """
 
 

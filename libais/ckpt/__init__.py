@@ -19,7 +19,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TypeVar
 
-from aisexec_ipc.client import TOO_OLD
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.ckpt import (
     CKPT_CHECKPOINT_REQUEST,
@@ -51,7 +50,6 @@ from libais.ckpt._handle import CheckpointHandle
 from libais.ckpt._mapping import DEFAULT, Mapping, with_max_keys
 from libais.ckpt._types import Attributes, Changes, Section, Status, omits_retention
 from libais.errors import (
-    BadFlagsError,
     CheckpointLostError,
     CsException,
     ExistError,
@@ -59,7 +57,6 @@ from libais.errors import (
     LibraryError,
     NotExistError,
     NotSupportedError,
-    VersionError,
     from_code,
 )
 
@@ -324,7 +321,3 @@ def _send_open(
         return send(what, name, lambda number: CKPT_OPEN_REQUEST.pack(request._replace(checkpoint=number)))
     except NotSupportedError:
         raise NotSupportedError(what, advice=_NEEDS_PROVIDER) from None
-    except BadFlagsError:
-        if request.open_flags & ~sum(OpenFlag) == OPEN_OMITS_RETENTION:  # the caller's flags are valid
-            raise VersionError(what, advice=TOO_OLD) from None
-        raise

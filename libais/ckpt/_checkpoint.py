@@ -7,7 +7,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import starmap
 from typing import Any, Final, TypeVar
 
-from aisexec_ipc.client import TOO_OLD
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.ckpt import (
     CKPT_CHECKPOINT_REQUEST,
@@ -62,13 +61,11 @@ from libais.ckpt._vectors import (
 from libais.errors import (
     BadHandleError,
     CheckpointLostError,
-    InvalidParamError,
     LibraryError,
     NoResourcesError,
     NoSectionsError,
     NoSpaceError,
     NotExistError,
-    VersionError,
 )
 
 T = TypeVar("T")
@@ -181,8 +178,7 @@ class Checkpoint(Closing):
     def _creation(self) -> int:
         """Return a number that is higher for a later checkpoint of this name."""
         what = "saCkptCheckpointOpen"
-        with _needing_known_request(what):
-            response = self._ask(what, CkptRequest.IDENTIFY)
+        response = self._ask(what, CkptRequest.IDENTIFY)
         return self._handle._unpack(what, CKPT_IDENTIFY_RESPONSE, response).created
 
     @postponable_ending
@@ -464,8 +460,7 @@ class Checkpoint(Closing):
         what = "saCkptSectionIterationNext"
         head = CkptCheckpointRequest(CkptRequest.FIRST_SECTION, CKPT_CHECKPOINT_REQUEST.size, self._number)
         try:
-            with _needing_known_request(what):
-                return self._query(what, CKPT_CHECKPOINT_REQUEST.pack(head))[RESPONSE_HEADER.size :]
+            return self._query(what, CKPT_CHECKPOINT_REQUEST.pack(head))[RESPONSE_HEADER.size :]
         except NoSectionsError:
             return None
 
@@ -479,8 +474,7 @@ class Checkpoint(Closing):
     def _delete(self, keys: Sequence[bytes]) -> list[bool]:
         """Delete sections, all in flight together.  Return for each whether it is gone."""
         what = "saCkptSectionDelete"
-        with _needing_known_request(what):
-            return self._change_each(what, CkptRequest.DELETE_SECTIONS, keys)
+        return self._change_each(what, CkptRequest.DELETE_SECTIONS, keys)
 
     def _change_each(
         self, what: str, identifier: CkptRequest, keys: Sequence[bytes], values: Sequence[Buffer] = ()
@@ -522,15 +516,6 @@ class Checkpoint(Closing):
     awrite_parts = change(awaitable(write_parts))
     aread = awaitable(read)
     aread_parts = awaitable(read_parts)
-
-
-@contextlib.contextmanager
-def _needing_known_request(what: str) -> Iterator[None]:
-    """Explain the INVALID_PARAM with which a daemon answers a request that it does not know."""
-    try:
-        yield
-    except InvalidParamError:
-        raise VersionError(what, advice=TOO_OLD) from None
 
 
 def _is_uploaded(content: memoryview) -> bool:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 from aisexec_ipc import kv
-from aisexec_ipc.client import TOO_OLD
 from aisexec_ipc.kv import Error, Failure, Request
 from libais.errors import (
     CsException,
@@ -19,7 +18,6 @@ from libais.errors import (
     TimedOutError,
     TooBigError,
     TryAgainError,
-    VersionError,
     with_builtin,
 )
 
@@ -107,8 +105,6 @@ def error_of(request: Request, failure: Failure) -> CsException:
         return error
     if failure.error is Error.TIMEOUT and kv.may_write(request):
         return unanswered(request, TimedOutError, "the store has not confirmed it")
-    if failure.error is Error.LEASE_NOT_FOUND and isinstance(request, kv.PutWithTtl):
-        return with_builtin(VersionError(describe(request), advice=TOO_OLD))  # the daemon has ignored the ttl
     kind, advice = _ERRORS[failure.error]
     return with_builtin(kind(describe(request), advice=advice))
 

@@ -12,7 +12,6 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from aisexec_ipc._cleanup import LockGuard
-from aisexec_ipc.client import TOO_OLD
 from aisexec_ipc.layouts.lck import (
     BATCH_MAX,
     LCK_OPEN_REQUEST,
@@ -23,14 +22,7 @@ from aisexec_ipc.layouts.lck import (
 )
 from aisexec_ipc.layouts.sa import NAME_MAX
 from libais._common.sa_types import decode, packed_name
-from libais.errors import (
-    AccessError,
-    BadHandleError,
-    CsException,
-    InvalidParamError,
-    NoResourcesError,
-    VersionError,
-)
+from libais.errors import AccessError, BadHandleError, CsException, NoResourcesError
 from libais.lck._codec import close_request
 from libais.lck._locks import Lock
 from libais.lck._room import NO_ROOM, ROOM_PAUSE, NoRoomError, time_for_room
@@ -142,8 +134,6 @@ def _close(handle: Handle, numbers: list[int]) -> None:
             return
         except AccessError:
             pass  # single requests outlast a user's right
-        except InvalidParamError:
-            raise VersionError(CLOSE_CALL, advice=TOO_OLD) from None
     for request in requests:
         try:
             handle._request(CLOSE_CALL, request)

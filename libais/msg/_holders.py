@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from aisexec_ipc.client import TOO_OLD
 from aisexec_ipc.layouts.msg import MSG_LIST_RESPONSE, MSG_NAME_REQUEST, MsgNameRequest
 from aisexec_ipc.layouts.msg_work import WorkRequest, unpack_holders
 from libais._common.sa_types import Name, packed_name
-from libais.errors import InvalidParamError, VersionError
 from libais.msg._types import MessageId
 
 if TYPE_CHECKING:
@@ -27,10 +25,7 @@ def holders(handle: Handle, name: Name) -> dict[MessageId, Holder]:
     """Return the holders of a queue's jobs."""
     what = "list the holders of jobs"
     request = MsgNameRequest(WorkRequest.HOLDERS, MSG_NAME_REQUEST.size, packed_name(what, name))
-    try:
-        response = handle._request(what, MSG_NAME_REQUEST.pack(request))
-    except InvalidParamError:
-        raise VersionError(what, advice=TOO_OLD) from None
+    response = handle._request(what, MSG_NAME_REQUEST.pack(request))
     entries = unpack_holders(response[MSG_LIST_RESPONSE.size :])
     return {
         MessageId(sender, serial): Holder(node, pid or None, milliseconds / 1000)

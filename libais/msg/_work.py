@@ -20,7 +20,6 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import DATA_MAX
 from aisexec_ipc.layouts.msg_work import (
     BACKOFF,
-    CAN_RETURN,
     JOB_COUNTS,
     MILLISECONDS,
     OLDEST_FEATURE_LEVEL,
@@ -430,7 +429,7 @@ class WorkQueue(WorkCalls):
     def _add_wait(self, caller: Owner, began: float, now: float) -> dict[int, float]:
         """Count a wait against the caller's skipped jobs.  Return the time at which each is overdue."""
         # With a larger prefetch, a worker may be collecting a batch.
-        if self._prefetch > 1 or self._feature_level < CAN_RETURN:
+        if self._prefetch > 1:
             return {}
         jobs = {tag: self._unsettled[tag] for tag in self._skipped(caller) if tag not in self._running}
         # Nobody inherits these jobs.  If their owner has ended, it may have passed them to any other task.

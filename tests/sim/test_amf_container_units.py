@@ -54,14 +54,6 @@ def test_stop_command_is_not_killed_and_the_takeover_waits_for_it():
     assert (kills(cluster, "shop"), kills(cluster, "nginx")) == (0, 1)
 
 
-def test_lost_node_that_counts_no_container_delays_no_service():
-    """A node of release 2.0.0 announces the same times as beta does here."""
-    unchanged = [row.after for row in with_container().what_if("beta")]
-    cluster = with_container("alpha", "gamma")
-    assert [row.after for row in cluster.what_if("beta")] == unchanged
-    assert extra_wait_for_shop(cluster) == pytest.approx(0, abs=0.2)
-
-
 def test_nodes_that_count_no_container_wait_for_the_lost_nodes_own_time():
     cluster = with_container("beta")
     cluster.partition([2], [1, 3])

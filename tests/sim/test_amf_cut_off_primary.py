@@ -274,20 +274,6 @@ def test_maintenance_keeps_a_primary_without_its_link(agent):
 
 
 @pytest.mark.tier("all")
-@mostly_mariadb
-@pytest.mark.parametrize("name", ["node2", variant("node1")])
-def test_nothing_moves_beside_the_previous_release(agent, name):
-    with busy(agent) as cluster:
-        cluster.world.node(name).is_previous_release = True
-        cluster.play(f"restart-daemon {name} 1")
-        cluster.run(10)
-        assert (cluster.primary, cluster.current()) == ("node1", ["node1", "node2"])
-        pull_cable(cluster)
-        assert_stays(cluster, 15)
-        assert "use move" in cluster.text(PROMOTE)
-
-
-@pytest.mark.tier("all")
 def test_redis_stays_if_the_most_advanced_replica_has_lost_its_link_too():
     with busy("redis", 3) as cluster:
         cluster["node2"].link = Link.SILENT

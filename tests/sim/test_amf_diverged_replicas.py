@@ -28,13 +28,8 @@ def diverge(cluster, name, seconds=10):
 
 @pytest.fixture
 def keeps_receiving(monkeypatch):
-    """Leave a diverged replica's IO thread running, as a failed command or a node of 2.0.0 does."""
+    """Leave a diverged replica's IO thread running, as a failed command does."""
     monkeypatch.setattr(Poller, "stop_receiving", lambda poller: None)
-
-
-def run_previous_release(cluster, name):
-    cluster.world.node(name).is_previous_release = True
-    cluster.play(f"restart-daemon {name} 1", "settle")
 
 
 def promotions(cluster):
@@ -176,17 +171,6 @@ def test_stored_position_of_a_diverged_replica_blocks_nothing(has_relay_log):
         assert not cluster.lost_rows()
 
 
-@pytest.mark.tier("all")
-@pytest.mark.usefixtures("keeps_receiving")
-def test_diverged_replica_blocks_beside_the_previous_release_and_is_not_advised_first():
-    with databases(3) as cluster:
-        run_previous_release(cluster, "node3")
-        diverge(cluster, "node2")
-        cluster.play("power-off node1")
-        assert cluster.wait_for_primary(30) is None
-        assert list(promotions(cluster)) == ["node3", "node2"]
-
-
 # A dump that sets gtid_slave_pos.
 
 
@@ -208,14 +192,11 @@ def test_domain_that_no_server_has_logged_is_ignored(end):
 
 
 @pytest.mark.tier("all")
-@pytest.mark.parametrize(("is_mixed", "winner"), [(False, "node2"), (True, "node3")])
-def test_unlogged_domain_counts_beside_the_previous_release(is_mixed, winner):
+def test_unlogged_domain_does_not_make_a_replica_win():
     with databases(3) as cluster:
-        if is_mixed:
-            run_previous_release(cluster, "node2")
         cluster["node3"].loaded_gtid = FOREIGN_GTID
         cluster.play("power-off node1")
-        assert cluster.wait_for_primary() == winner
+        assert cluster.wait_for_primary() == "node2"
 
 
 # The advice.
@@ -323,9 +304,8 @@ def test_what_if_names_the_replica_that_a_write_of_its_own_has_put_ahead():
 
 
 @pytest.mark.tier("all")
-def test_replica_with_many_own_writes_blocks_no_failover_beside_the_previous_release():
+def test_replica_with_many_own_writes_blocks_no_failover():
     with databases(3) as cluster:
-        run_previous_release(cluster, "node3")
         for _ in range(300):
             cluster["node2"].write_as_root()
         cluster["node1"].write(5)

@@ -6,7 +6,6 @@ import pytest
 
 from aisexec.exit_limits import POSITION_RETRY_TIME
 from aisexec.services.failover.amf.positions import mariadb, mysql
-from aisexec.services.failover.amf.table.positions import reports_positions
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster import redis_agent
 from aisexec_tools.sim.cluster.database import Link
@@ -92,27 +91,6 @@ def test_valkey_replica_that_receives_nothing_gets_no_move():
         assert cluster.aisctl("service move db node2").status == 1
         assert cluster.current() == ["node1"]
         assert not cluster.lost_rows()
-
-
-@pytest.mark.tier("all")
-@pytest.mark.parametrize("agent", ["valkey", "mysql"])
-def test_positions_are_ignored_beside_the_previous_release(agent):
-    with databases(agent=agent) as cluster:
-
-        def restart(*, is_previous):
-            cluster.world.node("node2").is_previous_release = is_previous
-            cluster.play("restart-daemon node2", "settle")
-            table = cluster.table()
-            assert reports_positions(table, table.cluster.groups[0]) != is_previous
-            assert bool(table.positions) != is_previous
-            assert cluster.current() == ["node1", "node2"]
-
-        restart(is_previous=True)
-        assert cluster.aisctl("service move db node2").status == 0
-        restart(is_previous=False)
-        assert active(cluster) == ["node2"]
-        cluster.play("power-off node2")
-        assert cluster.wait(lambda: active(cluster) == ["node1"])
 
 
 @pytest.mark.tier("all")

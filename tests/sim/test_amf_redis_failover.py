@@ -47,16 +47,6 @@ def test_replica_that_does_not_answer_only_delays_the_failover():
         assert cluster.wait_for_primary(25) == "node2"
 
 
-@pytest.mark.tier("all")
-def test_score_decides_beside_the_previous_release():
-    with databases(3, "redis") as cluster:
-        cluster.world.node("node3").is_previous_release = True
-        cluster.play("restart-daemon node3 1", "settle")
-        let_favourite_lag(cluster)
-        cluster.play("power-off node1")
-        assert cluster.wait_for_primary() == "node2"
-
-
 def test_what_if_names_the_replica_that_does_not_lag():
     with databases(3, "redis") as cluster:
         let_favourite_lag(cluster)

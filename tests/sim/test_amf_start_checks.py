@@ -347,7 +347,7 @@ def test_replicas_that_mount_one_disk_keep_running_and_are_degraded(monkeypatch,
     monkeypatch.setattr(Table, "score", lambda *_: 1)
     cluster = Checked(monkeypatch, text, **checks)
     assert cluster.wait(lambda: len(cluster.engine().table.findings) == 3, 3 * ROUND)
-    assert not any(finding.reason for finding in cluster.engine().table.findings.values())  # 2.0.0 shows that
+    assert not any(finding.reason for finding in cluster.engine().table.findings.values())
     (health,) = cluster.health().services
     assert (health.state, health.active) == (Health.DEGRADED if is_shared else Health.HEALTHY, ("alpha",))
     assert ("each replica mounts /dev/vg/db, and gamma has the same disk" in health.reason) is is_shared

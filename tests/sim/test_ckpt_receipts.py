@@ -184,24 +184,6 @@ def test_guarantee_agreed_waits_only_for_the_commit(start):
     assert size_on(cluster, 3) == 20
 
 
-@pytest.mark.parametrize("change", ["overwrite", "write"])
-def test_delivery_is_safe_beside_the_previous_release(start, late_opens, change):
-    """That release would show the change to its readers as soon as it is committed."""
-    cluster, users = start(3)
-    node = cluster.nodes[2]
-    node.is_previous_release = True
-    node.end("crash")
-    node.start()
-    cluster.pass_time(3.0)
-    users[1].run(lambda user: user.want_store("a", 1, 20))
-    lose_long_frames(cluster)
-    users[1].begin_call(CHANGES[change])
-    cluster.pass_time(0.02)
-    assert [size_on(cluster, nodeid) for nodeid in cluster.nodes] == [20, 20, 20]
-    cluster.faults.clear()
-    users[1].finish_call()
-
-
 def test_recovery_does_not_count_a_change_that_the_departed_node_lacks(start, late_opens, monkeypatch):
     cluster, users = start(3)
     lose_long_frames(cluster)

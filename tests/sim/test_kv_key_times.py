@@ -63,11 +63,6 @@ def test_restart_of_all_nodes_gives_the_full_time():
     assert 11 + TTL <= expired_at(THREE, faults, reader=2, first_read=30, end=34) <= 11 + TTL + 2
 
 
-def test_ring_change_beside_the_previous_release_gives_the_full_time():
-    head = THREE.replace("0 start 1", "0 release 3 previous\n0 start 1")
-    assert 9 + TTL <= expired_at(head, restarts(2), reader=1, first_read=28, end=32) <= 9 + TTL + 2
-
-
 @pytest.fixture
 def servers(monkeypatch):
     monkeypatch.setitem(PROGRAMS, kv.SERVICE_NAME, StoreClient)

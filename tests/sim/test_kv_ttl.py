@@ -143,15 +143,3 @@ def test_deletion_of_many_keys_ends_their_leases_but_not_that_of_a_client():
     assert cluster.wait(lambda: ask(kv.ListLeases()).leases == (chosen,), 1)
     assert leases(cluster) == (chosen,)
     assert ask(kv.Range(b"token/")).revision == revision
-
-
-def test_leases_without_keys_survive_the_upgrade_of_the_last_member():
-    plan = THREE.replace("0 start 1", "0 release 3 previous\n0 start 1")
-    plan += client(1.5, 1, f"lead gone name 3600 {kv.OWN_LEASE_MIN}", "delete gone h")
-    plan += client(2, 1, *(f"ttl t{number} 3600 1 9" for number in range(100)), "delete t u")
-    plan += client(3, 2, "read") + "4 release 3 current\n4 restart 3 0.5\n"
-    plan += "".join(client(7 + node / 10, node, "read") for node in (1, 2, 3))
-    calls = sorted(checked(simulate(plan + "heal 8\n")), key=lambda call: call.began)
-    before, *after = listed(calls)[:4]
-    assert len(before) == 101
-    assert after == [before] * 3

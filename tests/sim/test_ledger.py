@@ -90,9 +90,9 @@ def test_damaged_ledger_file_is_replaced_from_the_other_nodes():
 
 def test_cluster_publishes_its_protocol_level():
     cluster = running()
-    assert ledger(cluster, "beta").context.map.number(LEVEL_KEY) == 12
+    assert ledger(cluster, "beta").context.map.number(LEVEL_KEY) == 13
     node = cluster.node("alpha")
-    for is_previous, level in (True, 11), (False, 12):
+    for is_previous, level in (True, 12), (False, 13):
         node.is_previous_release = is_previous
         node.end("crash")
         node.start()

@@ -66,5 +66,5 @@ def test_plan_can_upgrade_a_node_from_the_previous_release():
     plan += "0.1 start 1\n0.1 start 2\n0.1 start 3\n2 release 2 current\n2 restart 2 0.3\n"
     simulation = Simulation(parse(plan), trace=False)
     assert simulation.run().violation is None
-    assert {node.executive.sync.protocol_level for node in simulation.network.nodes.values()} == {11}
+    assert {node.executive.sync.protocol_level for node in simulation.network.nodes.values()} == {12}
     assert [node.is_previous_release for node in simulation.network.nodes.values()] == [False, False, True]

@@ -35,14 +35,10 @@ def is_truncated(services: Sequence[str], output: str) -> bool:
     return len(blocks) < len(services) or (blocks[0].get("LoadState") == "loaded" and "Type" not in blocks[0])
 
 
-def parse_containers(services: Sequence[str], output: str) -> dict[str, bool]:
-    """Return the service units that have a container, each with whether a takeover waits only for that."""
-    containers = {}
-    for name, properties in zip(services, parse_properties(output), strict=False):
-        others = {key: properties.get(key, "") for key in ("Type", "RemainAfterExit", "TriggeredBy")}
-        if has_container(properties):
-            containers[name] = not is_awaited(name, others)
-    return containers
+def parse_containers(services: Sequence[str], output: str) -> set[str]:
+    """Return the service units that have a container."""
+    units = zip(services, parse_properties(output), strict=False)
+    return {name for name, properties in units if has_container(properties)}
 
 
 def parse_unit_types(services: Sequence[str], output: str) -> dict[str, bool]:

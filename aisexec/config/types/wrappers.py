@@ -56,7 +56,7 @@ if url.scheme == "http":
 ASK_URL: Final = ("python3", "-I", "-S", "-c", _ASK_URL_ONCE)
 """A prefix for the URL of a check. It is part of the configuration digest, so it must not change.
 
-It runs only where guard/url_checker.py cannot, as on a 2.0.0 node that has fetched the definitions.
+It runs only where guard/url_checker.py cannot.
 """
 
 

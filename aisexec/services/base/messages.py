@@ -100,7 +100,6 @@ ARRIVING: Final = 1
 """Value of the word before AISEXEC_MARK while the sender is still starting and serves no clients; else 0."""
 HAS_CHARTERS: Final = 1
 """Value of the word before that one. Earlier releases refuse a node that sends 0."""
-LEVEL_2_0_0: Final = 11
 LEVEL_2_1_0: Final = 12
 LEVEL_2_2_0: Final = 13
 """The protocol level of each release. A new rule compares `Context.protocol_level` with one of these."""

@@ -10,8 +10,6 @@ from aisexec.config.model import Node
 from aisexec.config.problems import Problems
 from aisexec.config.types.prerequisites import list_prerequisites
 from aisexec.config.types.wrappers import url_of
-from aisexec.services.base.messages import LEVEL_2_0_0, LEVEL_2_1_0
-from aisexec.services.configuration.distribution.refusals import refuse_url_checks
 
 STEP = "service web {\n run = /bin/web\n check = TEST\n}\n"
 NODE = "node_check c {\n run = TEST\n}\nservice web {\n run = /bin/web\n node_checks = c\n}\n"
@@ -102,19 +100,11 @@ def test_command_with_a_url_stays_a_command(command):
     cluster, problems = build(STEP, command)
     assert not problems.errors
     assert not url_in(cluster)
-    assert not refuse_url_checks(cluster, LEVEL_2_0_0)
 
 
 def test_url_needs_no_program():
     ((_, listed),) = list_prerequisites(build(STEP, "http://localhost/")[0], 1)
     assert all(key != "check" for (_, key), _ in listed)
-
-
-@pytest.mark.parametrize("text", [STEP, NODE, NODE.replace("node_checks", "leader_check")])
-def test_url_is_refused_beside_the_previous_release(text):
-    cluster = build(text, "http://localhost/")[0]
-    assert "Service web has a URL as a check" in refuse_url_checks(cluster, LEVEL_2_0_0)
-    assert not refuse_url_checks(cluster, LEVEL_2_1_0)
 
 
 def test_digest_is_that_of_release_2_1_0():

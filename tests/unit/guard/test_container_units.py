@@ -106,10 +106,10 @@ def test_oneshot_unit_needs_no_stop_for_a_container_that_has_exited(start, is_le
     assert (UnitDefinition(output).unstopped_container is not None) == is_left
 
 
-def test_previous_release_differs_only_for_units_that_nothing_else_makes_awaited():
+def test_units_of_any_type_are_found_to_have_a_container():
     oneshot = AWAITED["compose"].replace("Type=simple", "Type=oneshot")
     output = abridge(f"{AWAITED['docker']}\n\n{oneshot}\n\n{KILLED['nginx']}")
-    assert parse_containers(["web", "stack", "nginx"], output) == {"web": True, "stack": False}
+    assert parse_containers(["web", "stack", "nginx"], output) == {"web", "stack"}
 
 
 def test_guard_abridges_the_queries_of_both_the_guard_and_the_daemon():

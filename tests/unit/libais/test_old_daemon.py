@@ -26,7 +26,7 @@ def daemon(monkeypatch):
 
 @pytest.mark.parametrize("connect", [libais.connect, amf_admin.Handle])
 def test_program_is_refused_without_a_retry(daemon, connect):
-    with pytest.raises(VersionError, match=r"older than aisexec 2\.0\.0\. Upgrade it"):
+    with pytest.raises(VersionError, match=r"older than aisexec 2\.1\.0\. Upgrade it"):
         connect()
 
 

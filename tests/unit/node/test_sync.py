@@ -271,7 +271,7 @@ def test_service_list_marks_aisexec_nodes_in_unused_entries() -> None:
 
 
 @pytest.mark.parametrize(
-    ("sent", "level", "refused"), [(10, 11, [2]), (11, 11, []), (12, 12, []), (13, 12, [])]
+    ("sent", "level", "refused"), [(11, 12, [2]), (12, 12, []), (13, 13, []), (14, 13, [])]
 )
 def test_ring_has_the_lowest_level_once_all_lists_have_arrived(sent, level, refused):
     host, found = FakeHost(0, 14), []
@@ -282,11 +282,11 @@ def test_ring_has_the_lowest_level_once_all_lists_have_arrived(sent, level, refu
     other = build._replace(service_list=build.service_list[: -len(tail)] + tail)
     host.sync.deliver(1, host.sent[0])
     host.sync.deliver(2, SERVICE_BUILD.pack(other))
-    assert host.sync.protocol_level == 11
+    assert host.sync.protocol_level == 12
     host.build(3, 0)  # corosync has no level
     assert (host.sync.aisexec_members, host.sync.protocol_level, found) == ({1, 2}, level, refused)
     host.ring((1, 3), (1,), NEXT)
-    assert host.sync.protocol_level == 11
+    assert host.sync.protocol_level == 12
 
 
 def test_services_of_a_round_send_together_and_are_activated_in_order() -> None:
@@ -316,7 +316,7 @@ def test_change_in_the_middle_aborts_all_services_of_the_round() -> None:
     ("tail", "rounds"),
     [
         pytest.param((HAS_CHARTERS, 0, *AISEXEC_MARK), 4, id="aisexec"),
-        pytest.param((11, HAS_CHARTERS, 0, *AISEXEC_MARK), 4, id="2.0.0"),
+        pytest.param((12, HAS_CHARTERS, 0, *AISEXEC_MARK), 4, id="2.1.0"),
         pytest.param((0, 0, 0, 0), 13, id="corosync"),
     ],
 )

@@ -139,7 +139,7 @@ class Witness:
 
     def _note_level(self, servers: list[Database]) -> None:
         server = self._server
-        is_comparable = all(one.answers_at_once and not one.node.is_previous_release for one in servers)
+        is_comparable = all(one.answers_at_once for one in servers)
         if server.is_writable or not (self._ring and is_comparable):
             self._level_since = inf
             return

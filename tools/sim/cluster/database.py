@@ -31,7 +31,6 @@ LINK_TIMEOUT: Final = 60.0
 class Node(attribute_commands.Node, Protocol):
     powered: bool
     paused: bool
-    is_previous_release: bool
 
     @property
     def peers(self) -> Mapping[int, Node]: ...

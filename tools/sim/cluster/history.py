@@ -455,8 +455,6 @@ class History:
     """The nodes whose disks lost data that had been synced."""
     disks: list[DiskSample] = field(default_factory=list)
     """What the disks held: periodically, at a daemon's start and end, during catch-ups and at `go-on`."""
-    previous_release: set[Incarnation] = field(default_factory=set)
-    """The daemons that have announced the previous release."""
     clocks_set: bool = False
     """True if the plan stepped a node's wall clock."""
     index: object = field(default=None, repr=False, compare=False)

@@ -207,8 +207,6 @@ class Node:
         self_fences = self.options.keys.get(SELF_FENCE_KEY) == icmap.text("yes") and not self.is_corosync
         self.machine.watchdog = self._watchdog if self_fences and self.has_watchdog else None
         aisexec = PreviousExecutive if self.is_previous_release else WatchedExecutive
-        if self.is_previous_release:
-            self.world.history.previous_release.add(self.incarnation)
         kind = CorosyncExecutive if self.is_corosync else aisexec
         files = own_files() if self.uses_own_file else nullcontext()
         self.guard.on_executive_started()

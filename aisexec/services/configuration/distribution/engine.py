@@ -36,7 +36,7 @@ from aisexec.config.types.options import (
     Reconfiguration,
 )
 from aisexec.services.base.accepted import accept, load_accepted, needed_keys
-from aisexec.services.base.messages import EXEC_HEADER, LEVEL_2_1_0
+from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.configuration.definitions.comparison import pack_summary, summarise
@@ -72,7 +72,7 @@ from aisexec.services.configuration.distribution.messages import (
     Want,
 )
 from aisexec.services.configuration.distribution.preview import NO_MAINTENANCE, Maintenance
-from aisexec.services.configuration.distribution.refusals import refuse_hazards, refuse_url_checks
+from aisexec.services.configuration.distribution.refusals import refuse_hazards
 from aisexec.services.configuration.distribution.round import Round, base_of, node_names
 from aisexec.services.failover.amf.admin.replica_edits import review
 from aisexec.services.failover.amf.engine import Amf
@@ -320,7 +320,7 @@ class Distribution(Service):
         if self._accepts_findings(proposal.message, good):
             warnings, proposal.accepts = self._findings_to_accept(replace(good, warnings=warnings))
         errors, warnings, changes = map(self._sendable, (errors, warnings, good.changes))
-        if good.disks and context.protocol_level >= LEVEL_2_1_0:
+        if good.disks:
             self._send(Disks(proposer, serial, good.disks))
         self._send(Verdict(proposer, serial, errors, warnings, changes, summary, generation))
 
@@ -411,15 +411,9 @@ class Distribution(Service):
         self._outbox.closed = False
         self._outbox.flush()
         revisions = self.catalogue.revisions.values()
-        held = [Held(one.name, one.generation, self._is_offered(one.name)) for one in revisions]
+        held = [Held(one.name, one.generation, self.catalogue.is_current(one.name)) for one in revisions]
         if held and self._is_encrypted:
             self._send(Offer(tuple(held)))
-
-    def _is_offered(self, name: str) -> bool:
-        """Return True if members may fetch a revision. A 2.0.0 node would log a URL check's password."""
-        if name == AMF_CONF and refuse_url_checks(self.context.options.amf, self.context.protocol_level):
-            return False
-        return self.catalogue.is_current(name)
 
     def _on_offer(self, sender: int, message: Offer) -> None:
         self._offers[sender] = message
@@ -437,7 +431,7 @@ class Distribution(Service):
         if message.donor == self.context.nodeid and not self._is_copy_in_flight:
             self._is_copy_in_flight = True
             revisions = self.catalogue.revisions.values()
-            current = (revision for revision in revisions if self._is_offered(revision.name))
+            current = (revision for revision in revisions if self.catalogue.is_current(revision.name))
             self._send(Copy(tuple(current)))
 
     def _on_copy(self, sender: int, message: Copy) -> None:

@@ -62,7 +62,7 @@ class Verdict(NamedTuple):
 
 
 class Disks(NamedTuple):
-    """The disks that a member would mount under a proposal. It precedes the verdict, from LEVEL_2_1_0 on."""
+    """The disks that a member would mount under a proposal. It precedes the verdict."""
 
     proposer: int
     serial: int

@@ -1,8 +1,7 @@
 """Turns STORE_SECTIONS and DELETE_SECTIONS into ordinary operations, which are in flight together.
 
 The local copy decides between a creation and an overwrite. The response says which operations have succeeded,
-and the library repeats the others singly, to learn their errors. An older daemon refuses DELETE_SECTIONS and
-FIRST_SECTION with INVALID_PARAM, and the library then iterates or deletes key by key.
+and the library repeats the others singly, to learn their errors.
 """
 
 from __future__ import annotations

@@ -40,7 +40,6 @@ from typing import ClassVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.lease import configured_lease
-from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.data.ckpt import codec, discards
@@ -457,7 +456,7 @@ class Ckpt(Service):
         error, opened = self.registry.open(
             ident, name, request.open_flags, request.attributes, operation.time
         )
-        if opened is not None and known is None and self.context.protocol_level >= LEVEL_2_1_0:
+        if opened is not None and known is None:
             is_omitted = request.open_flags & OPEN_OMITS_RETENTION and opened.ends_on_last_close
             opened.unclosed = 1 if is_omitted else 0
         if persistence is not None and opened is not None:
@@ -602,8 +601,6 @@ class Ckpt(Service):
         return True
 
     def _heads(self) -> Iterator[Head]:
-        if self.context.protocol_level < LEVEL_2_1_0:
-            self.registry.forget_unclosed()
         table: Iterable[Checkpoint] = self.registry.table
         if self._persistence is not None and not self._persistence.is_authoritative:
             table = [checkpoint for checkpoint in table if not checkpoint.durable]

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Container, Iterator, Mapping
 
-from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.base.serials import next_serial
 from aisexec.services.base.service import Context
 from aisexec.services.data.ckpt._state import OutboxState
@@ -130,7 +129,7 @@ class Outbox(OutboxState):
         """Return True if an operation is sent without safe delivery: see receipts.py."""
         if checkpoint is None or not (checkpoint.durable and self.has_persistence) or is_shared(checkpoint):
             return False
-        return function in OPERATIONS and self._context.protocol_level >= LEVEL_2_1_0
+        return function in OPERATIONS
 
     def flush(self) -> None:
         """Multicast queued operations while the send queue has room."""

@@ -151,13 +151,6 @@ class Registry:
         checkpoint.version[nodeid] = serial
         return CsError.OK
 
-    def forget_unclosed(self) -> None:
-        """Treat each omitted retention as a chosen 0, as a member below LEVEL_2_1_0 does."""
-        for checkpoint in self.table:
-            checkpoint.unclosed = 0
-            if checkpoint.previous is not None:
-                checkpoint.previous.unclosed = 0
-
     def set_active(self, checkpoint: Checkpoint, nodeid: int, serial: int) -> CsError:
         """Make the replica on the given node the active one."""
         if not checkpoint.chooses_replica:

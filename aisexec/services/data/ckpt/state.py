@@ -135,7 +135,7 @@ class Checkpoint(CheckpointState):
         self.unclosed = 0
         """The opens, plus those that have ended with their daemon and that no later open has replaced.
 
-        It is counted only from LEVEL_2_1_0, and if the creator has chosen no retention. Otherwise it is 0.
+        It is counted only if the creator has chosen no retention. Otherwise it is 0.
         """
         self.idle_since: float | None = None
         """Monotonic time at which the checkpoint became unused, or None while it is open."""

@@ -69,7 +69,7 @@ class Slow(NamedTuple):
 
 
 class Resume(NamedTuple):
-    """Withdraws the sender's `Slow`. Both need LEVEL_2_1_0."""
+    """Withdraws the sender's `Slow`."""
 
     channel: ChannelKey
 

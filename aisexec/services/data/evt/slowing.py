@@ -12,7 +12,7 @@ The events that are on their way when the slowing begins may not fit into the qu
 a subscriber that is BEHIND takes QUEUE_STRETCH times its limits.
 
 A node tells the others by SLOW and RESUME. Each synchronisation cancels these requests, and the nodes then
-repeat those that still apply. Below LEVEL_2_1_0, a node slows only its own publishers.
+repeat those that still apply.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Final
 
-from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.data.evt.codec import pack_channel_message
@@ -266,8 +265,6 @@ class Slowing:
         """Tell the other nodes for which channels the demand of the local subscribers has changed."""
         if not self._is_synchronised:
             return
-        if self._context.protocol_level < LEVEL_2_1_0:
-            self._unannounced.clear()
         for key in list(self._unannounced):
             is_needed = any(isinstance(cause, Connection) for cause in self.channels.get(key, ()))
             if is_needed != (key in self._announced):

@@ -22,10 +22,10 @@ and the seconds as an i64. The put names a new lease, whose id begins with a che
 position, each member grants that lease, writes the key, and revokes the key's new or replaced lease if that
 has no keys.
 
-From LEVEL_2_1_0, any write that overwrites or deletes a key also revokes the key's own lease if that has no
-keys left. It does so for its first 200 such keys. The coordinator sends RELEASE for the others, and whenever
-the store resumes for those that are left (unused_leases.py). A write that replaces a key's own lease is
-accepted at the limit of leases.
+Any write that overwrites or deletes a key also revokes the key's own lease if that has no keys left. It does
+so for its first 200 such keys. The coordinator sends RELEASE for the others, and whenever the store resumes
+for those that are left (unused_leases.py). A write that replaces a key's own lease is accepted at the limit
+of leases.
 
 The *coordinator*, which has the lowest id of the members with the store, sends EXPIRE for a lease. A later
 renewal makes that message void. A byte 1 behind a grant, a renewal or a ttl says that its client runs on the
@@ -54,9 +54,9 @@ all nodes send only one byte of calls for four bytes of the copy. While any memb
 follow from the messages alone: each WRITE, EXPIRE and RELEASE takes one, and the first message after the
 store has resumed takes one more.
 
-From LEVEL_2_1_0, HAVE says whether its sender knows the remaining times of the keys with a ttl. That counts
-only for a member of the view that has the chosen stamp. If any other node takes part, the lowest of those
-members sends TIMES in EQUAL (key_timers.py). If there is none, each key gets its full time.
+HAVE says whether its sender knows the remaining times of the keys with a ttl. That counts only for a member
+of the view that has the chosen stamp. If any other node takes part, the lowest of those members sends TIMES
+in EQUAL (key_timers.py). If there is none, each key gets its full time.
 
 After a ring change, a node whose stamp has stayed the same answers the calls that it has applied once the new
 view is committed, and sends the others again. A node whose store was replaced cannot tell which of its writes
@@ -71,8 +71,7 @@ Invariants
   refuse the same calls.
 * Clients learn of calls in the order in which these were applied, and only of committed ones.
 * Each node counts a lease from the delivery of its last renewal, and gives it its full time whenever the
-  store resumes. From LEVEL_2_1_0, a key's own lease instead counts only the time in which the store takes
-  writes.
+  store resumes. A key's own lease instead counts only the time in which the store takes writes.
 * If no node has the history, the next call adds an empty revision, so that a watch can always begin at the
   revision of a read. After `aisctl state go-on` it adds a billion.
 

@@ -29,7 +29,6 @@ from functools import partial
 from typing import ClassVar, Final, cast
 
 from aisexec.journal.recovery import Value
-from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.part_sender import PartSender
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Pipeline, Request, Service
@@ -392,7 +391,7 @@ class KeyValue(KeyValueSocket):
             elif function is Function.HAVE:
                 *stamp, compacted = reader.fields(HAVE)
                 revision = reader.fields(REVISION)[0]
-                is_informed = self.context.protocol_level >= LEVEL_2_1_0 and reader.fields(INFORMED)[0]
+                is_informed = reader.fields(INFORMED)[0]
                 self._on_have(sender, Have(Stamp(*stamp), compacted), revision, is_informed=is_informed)
             elif function is Function.TIMES:
                 self._on_times(sender, reader.rest())
@@ -718,8 +717,7 @@ class KeyValue(KeyValueSocket):
             if self.context.nodeid in self._durable.nodes:
                 store, self._outbox.closed = self.replica.store, False
                 have = HAVE.pack(*store.stamp, store.history.compacted) + REVISION.pack(store.revision)
-                if self.context.protocol_level >= LEVEL_2_1_0:
-                    have += INFORMED.pack(self._key_timers.is_informed)
+                have += INFORMED.pack(self._key_timers.is_informed)
                 self._outbox.submit(messages.pack(Function.HAVE, self._ring_seq, have))
 
     def on_commit_overdue(self) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from aisexec.services.base.deadlines import Deadlines
-from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.base.service import Context
 from aisexec.services.data.kv.key_timers import KeyTimers
 from aisexec.services.data.kv.store import Lease
@@ -26,7 +25,7 @@ class LeaseTimers:
         self._renewals: dict[int, int] = {}
         """The number of each lease's last renewal."""
         self._first_number = 0
-        """From LEVEL_2_1_0, the number of all leases that have not been renewed since the store resumed."""
+        """The number of all leases that have not been renewed since the store resumed."""
         self._ends: dict[int, float] = {}
         """The time at which each lease runs out, unless it is in `of_keys`."""
         self._count = 0
@@ -50,10 +49,6 @@ class LeaseTimers:
 
         No client renews the lease of a key with a ttl, so that continues with its remaining time.
         """
-        if self._context.protocol_level < LEVEL_2_1_0:
-            for lease in sorted(leases):
-                self.renew(lease, leases[lease].ttl)
-            return
         self._count += 1
         self._first_number = self._count
         self._forget_renewals()

@@ -36,9 +36,9 @@ class Function(IntEnum):
     """SERIAL and several puts. Each has the effect of an APPLICATION_WRITE, but they share one position."""
     RESERVE_PUTS = 10
     TIMES = 11
-    """One byte that is 1 in the last part, and a TIME for some keys with a ttl. It needs LEVEL_2_1_0."""
+    """One byte that is 1 in the last part, and a TIME for some keys with a ttl."""
     RELEASE = 12
-    """The LEASE_IDs of leases that end if they have no keys. It needs LEVEL_2_1_0."""
+    """The LEASE_IDs of leases that end if they have no keys."""
 
 
 SERIAL: Final = struct.Struct("<Q")
@@ -49,7 +49,7 @@ HAVE: Final = struct.Struct("<QQQq")
 REVISION: Final = struct.Struct("<q")
 """The revision of that store, which follows HAVE."""
 INFORMED: Final = struct.Struct("<?")
-"""True if the sender knows the remaining times of the keys with a ttl. From LEVEL_2_1_0, it ends HAVE."""
+"""True if the sender knows the remaining times of the keys with a ttl. It ends HAVE."""
 TIME: Final = struct.Struct("<qd")
 """A lease, and its remaining seconds."""
 LEASE_ID: Final = struct.Struct("<q")

@@ -499,7 +499,7 @@ class TroubleCause(Enum):
     UNCHECKED = auto()
     """A start check has hung or crashed."""
     REPLICA_DISKS = auto()
-    """The unit has a hazard if another one reports one of its `disks`. The reason is empty, for 2.0.0."""
+    """The unit has a hazard if another one reports one of its `disks`. The reason is empty."""
 
     @property
     def is_finding(self) -> bool:

@@ -106,8 +106,6 @@ class Observed:
     leader_key: bytes = b""
     power_cuts: Sequence[tuple[float, int]] = ()
     """The time and the node id of each loss of power, by a fence or otherwise."""
-    has_previous_release: bool = False
-    """True if a member may have followed the rules of the previous release."""
     outages: Sequence[tuple[float, float]] = ()
     """Disjoint periods in which the store is known to have taken no write."""
     keeps_times: bool = False

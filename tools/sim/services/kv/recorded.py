@@ -45,7 +45,6 @@ def observed(history: History) -> Observed:
             cut_off[str(program)] = program.ended.how
     serves_from = _serves_from(history, calls)
     seen = Observed(calls, serves_from, history.pauses, history.drift, behind=behind, cut_off=cut_off)
-    seen.has_previous_release = bool(history.previous_release)
     seen.outages = _outages(history)
     seen.keeps_times = _has_only_single_restarts(history)
     if "kv.leader_key" in history.keys:

@@ -29,8 +29,6 @@ def check(history: History) -> None:
 
 def judge(seen: Observed) -> None:
     """Raise Violation if a key with a ttl expires too early or too late, or if its lease outlives it."""
-    if seen.has_previous_release:
-        return
     served = seen.served
     writes = sorted(filter(has_written, served), key=lambda call: call.ended)
     for write in writes:

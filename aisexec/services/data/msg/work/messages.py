@@ -192,8 +192,7 @@ WorkMessage = Hello | Declare | Put | Want | Settle | Postpone | Fail | Begin | 
 class WorkHead(NamedTuple):
     """The layout that all messages share. Two names and a body follow. `pack` shows the use of each field.
 
-    If `other_size` has the flag `_HAS_DETAILS`, the worker's DETAILS precede the body. A member of 2.0.0
-    leaves them out of what it submits during a synchronisation.
+    If `other_size` has the flag `_HAS_DETAILS`, the worker's DETAILS precede the body.
     """
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]

@@ -7,13 +7,11 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.keeping_up import KeepingUp, SilentPrimary
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.messages import PositionReport
 from aisexec.services.failover.amf.positions import MARIADB, Database, ServerState
-from aisexec.services.failover.amf.positions.mariadb import without_taken_numbers
 from aisexec.services.failover.amf.replica.poller import QUERY_INTERVAL, Answer
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
@@ -278,9 +276,6 @@ class PositionReports:
             report = report._replace(is_final=True, round=replica.round[2])
         if state is None:
             return report
-        if table.protocol_level < LEVEL_2_1_0 and replica.unit.position.database is MARIADB:
-            # With these GTIDs, 2.0.0 would find a diverged replica ahead, and hold up a failover.
-            state = state._replace(received=without_taken_numbers(state.received))
         report = report._replace(state=(state,), is_joining=began_at < replica.roles_changed + JOIN_TIME)
         primary = primary_of(table, group)
         if primary is config and replica.keeping_up is not None:

@@ -58,17 +58,13 @@ class UnitTypes:
     def alternatives(self, units: Iterable[str]) -> Iterator[frozenset[str]]:
         """Yield each value that `without_processes` may have on a node with these units, smallest first.
 
-        Any of the units that are not installed here may lack processes on that node. A node of release 2.0.0
-        does not count the units of containers.
+        Any of the units that are not installed here may lack processes on that node.
         """
         known = self.without_processes
         unknown = [unit for unit in units if unit not in self._lacks_processes]
-        containers = {unit for unit, is_only_cause in self._host.containers.items() if is_only_cause}
         for count in range(len(unknown) + 1):
             for guess in combinations(unknown, count):
                 yield known.union(guess)
-                if containers:
-                    yield known.union(guess) - containers
 
     def read(self, units: Sequence[str]) -> None:
         """Ask about all units of amf.conf, and ignore the answers to earlier queries."""
@@ -116,8 +112,7 @@ class UnitTypes:
         self._type_requests.remove(result.number)
         if result.status or not is_truncated(services, result.output):
             self._lacks_processes |= parse_unit_types(services, result.output)
-            for service in services:
-                self._host.containers.pop(service, None)
+            self._host.containers.difference_update(services)
             self._host.containers.update(parse_containers(services, result.output))
         elif len(services) == 1:
             self._lacks_processes[services[0]] = True  # a wait is safe for any kind of unit

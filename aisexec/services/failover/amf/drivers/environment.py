@@ -70,7 +70,7 @@ class Host:
     """
     active_members: dict[str, list[str]] = field(default_factory=dict)
     """For a systemd unit with other members, those that its last probe has found running."""
-    containers: dict[str, bool] = field(default_factory=dict)
+    containers: set[str] = field(default_factory=set)
     """The results of `parse_containers`. A kill of such a unit would end its stop, but not its container."""
     guard_stop_failure: str | None = None
     """Why the guard cannot stop all services, while it keeps trying. The text names the components."""

@@ -24,7 +24,6 @@ from enum import Enum, auto
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.services.failover.amf.positions import MARIADB, REDIS, Order
 from aisexec.services.failover.amf.positions.mariadb import has_diverged, relay_log_of
@@ -32,7 +31,6 @@ from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX, Attribu
 from aisexec.services.failover.amf.table.failures import is_exhausted, start_failure
 from aisexec.services.failover.amf.table.fitness import Choice
 from aisexec.services.failover.amf.table.last_position import (
-    as_agreed,
     last_position,
     may_lack_last_position,
     unpublished_source,
@@ -118,13 +116,12 @@ class _Electorate:
         self._states = {number: state for number, state in states.items() if state is not None}
         self._compared = [unit for unit in self._current if unit.number in self._states]
         self._last_position = last_position(table, group)
-        self._ignores_diverged = table.protocol_level >= LEVEL_2_1_0
         for unit in self._compared:
-            if self._ignores_diverged and unit.nodeid == self._record.primary:
+            if unit.nodeid == self._record.primary:
                 state = self._states[unit.number]  # its promotion has given up any relay log
                 self._states[unit.number] = state._replace(received=state.applied)
         # The primary may have ended before it could make these stale.
-        diverged = [unit for unit in self._compared if self._ignores_diverged and self._has_diverged(unit)]
+        diverged = [unit for unit in self._compared if self._has_diverged(unit)]
         if diverged != self._compared:
             self._current = [unit for unit in self._current if unit not in diverged]
             self._compared = [unit for unit in self._compared if unit not in diverged]
@@ -187,11 +184,11 @@ class _Electorate:
 
     def _has_last_position(self, unit: Unit) -> bool:
         last = self._last_position
-        return last is not None and self._compare(self._states[unit.number].received, last) is Order.EQUAL
+        return last is not None and compare(self._states[unit.number].received, last) is Order.EQUAL
 
     def _is_past_last_position(self, unit: Unit) -> bool:
         last = self._last_position
-        return last is not None and self._compare(self._states[unit.number].received, last) is Order.AHEAD
+        return last is not None and compare(self._states[unit.number].received, last) is Order.AHEAD
 
     def _has_restarted(self, unit: Unit) -> bool:
         return not has_followed(self._table, unit, self._states[unit.number].run)
@@ -211,9 +208,6 @@ class _Electorate:
 
     # The comparison.
 
-    def _compare(self, position: str, other: str) -> Order:
-        return compare(as_agreed(self._table, position), as_agreed(self._table, other))
-
     def _has_diverged(self, unit: Unit) -> bool:
         """Return True if a current replica contradicts another one, which is known to follow the primary."""
         own = self._states[unit.number]
@@ -228,7 +222,7 @@ class _Electorate:
     def _has_received_all(self, unit: Unit) -> bool:
         own = self._states[unit.number].received
         others = (self._states[other.number].received for other in self._compared)
-        return all(self._compare(own, other) in _COVERS for other in others)
+        return all(compare(own, other) in _COVERS for other in others)
 
     def _is_ahead(self, stale: Unit, best: list[Unit]) -> bool:
         """Return True if a stale replica has, or may alone have acknowledged, a write that `best` lack."""
@@ -241,10 +235,10 @@ class _Electorate:
         else:
             return False
         own = self._states[best[0].number].received
-        if self._ignores_diverged and has_diverged(bounds[0], own):
+        if has_diverged(bounds[0], own):
             acknowledged = relay_log_of(bounds[0]), *bounds[1:]
             return not has_last_primary and any(MARIADB.distance(own, bound) for bound in acknowledged)
-        return any(self._compare(bound, own) is Order.AHEAD for bound in bounds)
+        return any(compare(bound, own) is Order.AHEAD for bound in bounds)
 
     def _is_target(self, unit: Unit) -> bool:
         return self._plan.get(unit.number) is ACTIVE
@@ -262,7 +256,7 @@ class _Electorate:
         is_last = unit.nodeid == self._record.primary
         has_failed = unit.number in self._table.recovering or is_exhausted(self._table, unit.number)
         own = self._states[unit.number].applied
-        orders = [self._compare(own, self._states[other.number].applied) for other in others]
+        orders = [compare(own, self._states[other.number].applied) for other in others]
         return is_last and not has_failed, orders.count(Order.AHEAD), not is_last
 
 
@@ -339,7 +333,7 @@ def _behind(table: Table, group: Group, candidates: Iterable[int]) -> set[int] |
     """Return the Redis candidates that another one is ahead of, or None while their answers are awaited."""
     units = [table.cluster.units[number] for number in candidates]
     units = [unit for unit in units if is_redis(unit) and runs(table, unit) and not table.is_stalled(unit)]
-    if len(units) < 2 or table.protocol_level < LEVEL_2_1_0 or not uses_positions(table, group):
+    if len(units) < 2 or not uses_positions(table, group):
         return set()
     has_ended_cleanly = last_position(table, group) is not None or unpublished_source(table, group)
     if has_ended_cleanly or any(map(table.may_be_active, group.units)):

@@ -18,7 +18,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import takewhile
 
 from aisexec.config.types.cluster import Group, Redundancy, Unit
-from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
 from aisexec.services.failover.amf.table.dependencies import planned_units, with_dependencies
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, HistoryEvent, Plan
@@ -75,9 +74,8 @@ def forget_ignored_fitness(table: Table) -> None:
 
 
 def has_lost_link(table: Table, unit: Unit) -> bool:
-    """Return True if the link of one of a unit's virtual IPs is down. Beside 2.0.0, return False."""
-    is_down = table.fitness.get(unit.number, FIT).shortfall is Shortfall.LINK
-    return is_down and table.protocol_level >= LEVEL_2_1_0
+    """Return True if the link of one of a unit's virtual IPs is down."""
+    return table.fitness.get(unit.number, FIT).shortfall is Shortfall.LINK
 
 
 def by_leader(table: Table, group: Group, choice: Choice) -> Choice:

@@ -7,7 +7,6 @@ from copy import copy
 from typing import Final
 
 from aisexec.config.types.cluster import Group
-from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.failover.amf.messages import FIT
 from aisexec.services.failover.amf.positions import MARIADB, REDIS, Order
 from aisexec.services.failover.amf.positions.mariadb import has_other_writer
@@ -66,8 +65,6 @@ def _without_outdone(table: Table, group: Group, lost: Set[int], units: list[int
     """
     primary = primary_of(table, group) if uses_positions(table, group) else None
     if primary is None or primary.nodeid not in lost or (source := reported(table, primary)) is None:
-        return units
-    if is_redis(primary) and table.protocol_level < LEVEL_2_1_0:
         return units
     database = REDIS if is_redis(primary) else MARIADB
     scores = table.scores(group) or {}

@@ -24,9 +24,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.exit_limits import RECEIPT_WAIT_MAX
-from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.failover.amf.positions import Order, queried_database
-from aisexec.services.failover.amf.positions.mariadb import without_repetitions
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.fitness import Choice
 from aisexec.services.failover.amf.table.positions import (
@@ -96,11 +94,6 @@ def receipt_time(table: Table) -> float:
     return RECEIPT_WAIT_MAX if any(reports_positions(table, group) for group in groups) else 0.0
 
 
-def as_agreed(table: Table, position: str) -> str:
-    """Return a position as all members read it. Release 2.0.0 counts the domains that nobody has logged."""
-    return position if table.protocol_level >= LEVEL_2_1_0 else without_repetitions(position)
-
-
 def _compare(unit: Unit, position: str, other: str) -> Order:
     database = queried_database(unit.replica) if unit.replica else None
     assert database is not None, "the caller has tested `reports_positions`"
@@ -137,7 +130,7 @@ def may_lack_last_position(table: Table, unit: Unit) -> bool:
     state = reported(table, unit)
     if state is None:
         return True
-    order = _compare(unit, as_agreed(table, state.received), as_agreed(table, last))
+    order = _compare(unit, state.received, last)
     if order is Order.INCOMPARABLE:  # for MariaDB, the election decides
         return is_redis(unit) and str(unit.nodeid) not in receivers
     return not order.has_all

@@ -19,7 +19,6 @@ import json
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.base.messages import LEVEL_2_1_0
 from aisexec.services.failover.amf.messages import PositionReport
 from aisexec.services.failover.amf.positions import MARIADB, REDIS, ServerState, database_of, queried_database
 from aisexec.services.failover.amf.positions.mariadb import relay_log_of
@@ -36,9 +35,7 @@ FOLLOWED_PREFIX: Final = "aisexec-followed-"
 def reports_positions(table: Table, group: Group) -> bool:
     """Return True if a group's replicas report their positions, for its health and an operator's moves."""
     replica = table.cluster.units[group.units[0]].replica if group.units else None
-    if replica is None or queried_database(replica) is None or not table.guards_replicas(group):
-        return False
-    return table.protocol_level >= LEVEL_2_1_0 or replica.instantiate[0].endswith(("/mariadb", "/redis"))
+    return replica is not None and queried_database(replica) is not None and table.guards_replicas(group)
 
 
 def uses_positions(table: Table, group: Group) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.base.messages import LEVEL_2_0_0, LEVEL_2_1_0
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.ckpt import (
     CKPT_RETENTION_REQUEST,
@@ -118,16 +117,4 @@ def test_unlinked_one_ends_with_the_daemon():
     nodes, program = created()
     program.unlink(b"calls")
     ring_of(nodes[1:], 8)
-    assert content(nodes[1:]) == {}
-
-
-def test_it_ends_with_the_daemon_beside_the_previous_release():
-    nodes, _ = created()
-    for node in nodes:
-        node.context.protocol_level = LEVEL_2_0_0
-    program = Program(ring_of(nodes, 8), nodes[0])
-    program.open(b"created beside it", OMITTED, ZERO)
-    for node in nodes:
-        node.context.protocol_level = LEVEL_2_1_0
-    ring_of(nodes[1:], 12)
     assert content(nodes[1:]) == {}

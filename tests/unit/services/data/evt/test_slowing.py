@@ -7,8 +7,6 @@ import math
 import pytest
 
 from aisexec.services.base.exit import Stage as ExitStage
-from aisexec.services.base.messages import EXEC_HEADER, LEVEL_2_0_0
-from aisexec.services.data.evt.codec import Function
 from aisexec_ipc.layouts import evt
 from aisexec_ipc.layouts.evt import EvtRequest
 from tests.conftest import variant
@@ -258,16 +256,6 @@ def test_slowed_response_replaces_the_reserve_of_a_client_that_has_retried(stage
     publisher.send(EvtRequest.PUBLISH, publish_request(1))
     stage.cluster.pass_time(LONGEST_WAIT)
     assert evt.EVT_PUBLISH_RESPONSE.unpack(publisher.response()).reserved == 1
-
-
-def test_beside_a_member_of_2_0_0_a_node_slows_only_its_own_publishers(stage):
-    for node in stage.cluster.nodes.values():
-        node.context.protocol_level = LEVEL_2_0_0
-    Subscriber(stage, 2, STOPPED)
-    assert is_at_full_speed(stage, nodeid=1)
-    assert not is_at_full_speed(stage, nodeid=2)
-    sent = {EXEC_HEADER.unpack(message).id & 0xFFFF for message in stage.cluster[2].context.sent}
-    assert sent <= {Function.PUBLISH}
 
 
 def test_stopped_subscriber_keeps_no_more_than_its_limit(stage):

@@ -1,4 +1,4 @@
-"""The table makes the same assignments as that of release 2.0.0, with which it can share a ring."""
+"""The table makes the same assignments as that of the previous release, with which it can share a ring."""
 
 import pytest
 
