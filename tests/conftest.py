@@ -18,7 +18,7 @@ from hypothesis import settings
 import libais.kv  # noqa: F401  # Its checks of the store's types must not depend on the test order.
 from aisexec.host.guard_files import remove_guard_files
 from libais._common.held_locks import held_locks
-from tests.harness import abilities, forking, sandbox, stalls
+from tests.harness import abilities, forking, sandbox, shards, stalls
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.needs import missing
@@ -45,6 +45,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--from-tier", choices=TIERS, default=TIERS[0], help="skip the tiers before this one")
     parser.addoption("--only-tier", action="store_true", help="do not run a named file or folder whole")
     parser.addoption("--seeds-below", type=int, help="skip cases whose parameter `seed` is this or higher")
+    parser.addoption("--shard", type=shards.parse_shards, help="run only these shards, as in base,3")
+    parser.addoption("--recent", action="store_true", help="run recently changed files for five minutes")
     parser.addoption("--all-abilities", action="store_true", help="fail if the machine lacks an ability")
 
 
@@ -64,6 +66,8 @@ def pytest_configure(config):
     if config.getoption("--all-abilities"):
         abilities.insist_on_all()
     config.stash[ENVIRONMENT] = forking.environment()
+    if config.getoption("--recent"):
+        config.pluginmanager.register(shards.Recent(shards.recent_files()), "recent")
     if hasattr(config, "workerinput"):
         config.pluginmanager.register(WorkerLock(config))
     else:
@@ -84,11 +88,18 @@ def _highest_rank(config):
     return TIERS.index("all" if runs_whole else config.getoption("--tier"))
 
 
+def _lowest_rank(config):
+    return TIERS.index(config.getoption("--from-tier"))
+
+
 def pytest_ignore_collect(collection_path, config):
-    """Do not import a file whose tests all belong to higher tiers."""
-    if collection_path.name.startswith("test_") and collection_path.suffix == ".py":
-        return rank_of_file(collection_path) > _highest_rank(config) or None
-    return None
+    """Do not import a file whose tests all belong to higher tiers or to other shards."""
+    if not (collection_path.name.startswith("test_") and collection_path.suffix == ".py"):
+        return None
+    selected = config.getoption("--shard")
+    if selected and not shards.may_have_tests_in(collection_path, selected, _lowest_rank(config)):
+        return True
+    return rank_of_file(collection_path) > _highest_rank(config) or None
 
 
 @pytest.hookimpl(wrapper=True)
@@ -124,19 +135,23 @@ def pytest_pyfunc_call(pyfuncitem):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
-    """Deselect the tests of higher tiers unless they were named, and group the rest for the workers."""
+    """Deselect the tests of other tiers and shards, and group the rest for the workers."""
     highest = _highest_rank(config)
-    lowest = TIERS.index(config.getoption("--from-tier"))
+    lowest = _lowest_rank(config)
     limit = config.getoption("--seeds-below")
+    selected = config.getoption("--shard") or shards.SHARDS
     wanted, others = [], []
     for item, rank in zip(items, ranks(items), strict=True):
-        item.user_properties.append(("tier", TIERS[rank]))  # for --junitxml
+        shard = shards.shard_of(item, rank)
+        item.user_properties += [("tier", TIERS[rank]), ("shard", shard)]  # for --junitxml
         if TIERS[rank] == "all" and not (config.getoption("--timeout") or item.get_closest_marker("timeout")):
             item.add_marker(pytest.mark.timeout(SLOW_TIMEOUT))
         is_wanted = lowest <= rank <= highest and (limit is None or seed_of(item) < limit)
-        (wanted if is_wanted else others).append(item)
+        (wanted if is_wanted and shard in selected else others).append(item)
     config.hook.pytest_deselected(items=others)
     items[:] = wanted
+    if recent := config.pluginmanager.get_plugin("recent"):
+        recent.sort(items)
     arrange(items)
 
 

@@ -11,17 +11,17 @@ jobs:
       fail-fast: false
       matrix:
         debian: [12, 13]
+        shard: [base, 1, 2, 3, 4, 5, 6, 7, 8]
     container:
       image: debian:${{ matrix.debian }}
       # Test clusters need network namespaces, and room for their clients' rings.
       options: --privileged --shm-size=2g
-    # .ci/run may take 45 minutes, and the steps before it need time too.
-    timeout-minutes: 55
+    timeout-minutes: 40
     steps:
       - name: Install git, because the upgrade test builds an earlier release
         run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates git
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.shard }}

@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates make
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Check that the tag names the version of the sources
         run: |
           version=$(sed -n 's/^VERSION.*"\(.*\)"$/\1/p' aisexec/version.py)
@@ -24,7 +24,7 @@ jobs:
             exit 1
           fi
       - run: make dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: debian-${{ matrix.debian }}
           path: dist/
@@ -38,7 +38,7 @@ jobs:
       contents: write
     timeout-minutes: 10
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           path: built
       # Only the sdist has the same name in both builds. A package names its Debian release, and a wheel its Python.

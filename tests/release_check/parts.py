@@ -21,7 +21,10 @@ PAIRS = (
 )
 
 SLOW_FOLDERS = ("tests/unit", "tests/golden", "tests/wire", "tests/sim", "tests/fuzz", "tests/model")
-"""The folders whose tests of tier `all` gate a release. A test that leaves tier `ci` must be in one."""
+"""The folders whose tests need no cluster."""
+
+NODE_FOLDERS = ("tests/cluster", "tests/peer", "tests/gateway", "tests/quorum")
+"""The folders whose tests run real nodes in network namespaces."""
 
 UPGRADE = (
     "test_upgrades.py::test_rolling_upgrade_causes_no_outage",
@@ -65,7 +68,9 @@ def parts_for(commit):
     # The seed is even, so that the year of the pgsql agent begins with an upgrade from the previous release.
     seed = 2 * int(commit[:7], 16)
     return {
-        "slow-tests": _slow_tests(),
+        "ci": Part([str(ROOT / ".ci/run"), "all"]),
+        "slow-tests": _slow_tests(SLOW_FOLDERS),
+        "real-nodes": _slow_tests(NODE_FOLDERS),
         "ordinary": Part(_module("tests.ordinary", "--against=previous", f"--logs={PLACE / 'ordinary'}")),
         "builds": _drop_in(["test_builds.py"], needs=()),
         "images": Part(_module("tests.release_check.prepare", "images")),
@@ -90,10 +95,10 @@ def _drop_in(cases, needs=PREPARED):
     return Part(_module("pytest", "--tier=all", "-v", "--durations=0", *tests), needs, is_pytest=True)
 
 
-def _slow_tests():
+def _slow_tests(folders):
     """Tier `ci` is not repeated, and the pairs have a part of their own."""
     options = ["--tier=all", "--from-tier=all", "--all-abilities", "-n", 2, "--dist=loadgroup"]
-    return Part(_module("pytest", *options, *(f"--deselect={tests}" for tests in PAIRS), *SLOW_FOLDERS))
+    return Part(_module("pytest", *options, *(f"--deselect={tests}" for tests in PAIRS), *folders))
 
 
 def _pairs(number):

@@ -1,13 +1,15 @@
 """`make release-check` passes only if each of its parts has really run and passed."""
 
+import re
 import sys
+from fnmatch import fnmatch
 
 import pytest
 
 from aisexec_tools.sim.outcome import Outcome
 from aisexec_tools.sim.plans.faults import PROFILES
 from tests.release_check import seeds
-from tests.release_check.parts import INTEGRATIONS, SLOW_FOLDERS, UPGRADE, parts_for
+from tests.release_check.parts import INTEGRATIONS, UPGRADE, parts_for
 from tests.release_check.runner import ROOT, Part, run_parts
 
 pytestmark = pytest.mark.tier("ci")
@@ -51,11 +53,28 @@ def test_named_cases_exist():
         assert f"\ndef {function}(" in (ROOT / "tests/drop_in" / file).read_text(), case
 
 
-def test_each_folder_of_tests_has_a_gate_or_is_named_as_left_out():
-    folders = {f"tests/{path.relative_to(ROOT).parts[1]}" for path in ROOT.glob("tests/**/test_*.py")}
-    left_out = (ROOT / "docs/internals/contributing.md").read_text().partition("are in no gate")[2]
-    unnamed = {folder for folder in folders if f"`{folder}/`" not in left_out.partition("\n## ")[0]}
-    assert unnamed == set(SLOW_FOLDERS)
+def on_demand():
+    """Return the folders and file patterns that tests/README.md names as running only on demand."""
+    section = (ROOT / "tests/README.md").read_text().partition("## Tests that run on demand")[2]
+    rows = (line for line in section.partition("\n## ")[0].splitlines() if line.startswith("|"))
+    names = [name for row in rows for name in re.findall(r"`(tests/\w+/|test_[\w*]+\.py)`", row)]
+    return [f"{name}*" if name.endswith("/") else f"tests/drop_in/{name}" for name in names]
+
+
+def test_each_test_file_has_a_gate_or_is_named_as_running_on_demand():
+    arguments = [argument for part in parts_for("f0524401").values() for argument in part.command]
+    whole = [argument for argument in arguments if argument.startswith("tests/") and "::" not in argument]
+    patterns = [*whole, *(f"{folder}/*" for folder in whole), *on_demand()]
+    files = [path.relative_to(ROOT).as_posix() for path in ROOT.glob("tests/**/test_*.py")]
+    assert [file for file in files if not any(fnmatch(file, pattern) for pattern in patterns)] == []
+
+
+def test_tests_that_are_named_as_running_on_demand_exist():
+    assert [pattern for pattern in on_demand() if not any(ROOT.glob(pattern))] == []
+
+
+def test_all_shards_gate_a_release():
+    assert parts_for("f0524401")["ci"].command == [str(ROOT / ".ci/run"), "all"]
 
 
 def test_commit_decides_the_seeds():
