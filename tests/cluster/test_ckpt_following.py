@@ -151,6 +151,7 @@ def test_command_of_the_manual_repairs_the_retention(cluster):
             assert sessions.read("a") == b"1"
 
 
+@pytest.mark.previous_release
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_mappings_work_beside_the_previous_release(new_cluster):
     cluster = new_cluster("aa", Settings(quorum={"provider": "corosync_votequorum"}, checkout=released()))

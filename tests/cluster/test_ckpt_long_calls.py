@@ -147,6 +147,7 @@ def test_writer_continues_through_a_membership_change(cluster):
         assert [writer.poll() for writer in running] == [None, None]
 
 
+@pytest.mark.previous_release
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_long_calls_work_beside_the_previous_release(new_cluster):
     cluster = new_cluster("aa", Settings(quorum=QUORUM, checkout=released()))

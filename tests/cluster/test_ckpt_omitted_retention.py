@@ -24,9 +24,8 @@ def test_checkpoint_outlasts_the_daemon_of_its_program(new_cluster, is_mixed):
         handle.open("calls", ckpt.Attributes()).section_overwrite(b"", b"ringing")
         cluster[1].stop()
     cluster.start()
-    if not is_mixed:
-        with inside(cluster[1]), ckpt.Handle(retry_for=TIMEOUT) as handle, handle.open("calls") as calls:
-            assert calls.read(b"") == b"ringing"
+    with inside(cluster[1]), ckpt.Handle(retry_for=TIMEOUT) as handle, handle.open("calls") as calls:
+        assert calls.read(b"") == b"ringing"
     for node in cluster.nodes.values():
         with inside(node), ckpt.Handle(retry_for=TIMEOUT) as handle, pytest.raises(NotExistError):
             handle.open("calls")

@@ -55,6 +55,7 @@ def test_checkpoint_that_the_configuration_makes_durable_outlasts_its_program(ne
     assert read(two, "kept") == read(two, "kept-since-the-upgrade") == b"data"
 
 
+@pytest.mark.previous_release
 def test_default_retentions_work_with_the_previous_daemon(new_cluster):
     cluster = new_cluster("a", Settings(quorum=QUORUM, checkout=released()))
     cluster.start()

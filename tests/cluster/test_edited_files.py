@@ -92,6 +92,7 @@ def test_corosync_member_does_not_prevent_a_key_change(new_cluster: NewCluster, 
     assert "node2: warning: the key was not compared" in output
 
 
+@pytest.mark.previous_release
 @pytest.mark.executed
 @pytest.mark.timeout(BUILD_TIMEOUT + 300)
 def test_key_changes_beside_the_previous_release(new_cluster: NewCluster, tmp_path: Path) -> None:

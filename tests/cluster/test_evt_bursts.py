@@ -148,13 +148,12 @@ def test_burst_outlasts_the_restart_of_a_third_node(new_cluster):
 
 @pytest.mark.alone
 @pytest.mark.tier("all")
-def test_node_slows_its_own_publishers_beside_the_previous_release(new_cluster):
+def test_bursts_lose_nothing_beside_the_previous_release(new_cluster):
     nodes = new_cluster("aa", Settings(checkout=released()))
     nodes[1].install(None)
     nodes.start()
-    burst(nodes[1], nodes[1])
-    burst(nodes[2], nodes[1])  # the stretched queue takes these
-    burst(nodes[2], nodes[2], count=5000)  # this library on the previous daemon
+    for source, target in itertools.product(nodes.nodes.values(), repeat=2):
+        burst(source, target)
     assert "Dropped from node" not in nodes[2].log.text()
 
 

@@ -173,6 +173,7 @@ def test_show_names_the_holder_even_on_a_node_that_has_joined(new_cluster: NewCl
         assert holders(cluster[1]) == [None] * 20
 
 
+@pytest.mark.previous_release
 @pytest.mark.executed
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_failed_job_moves_beside_the_previous_release(new_cluster: NewCluster) -> None:

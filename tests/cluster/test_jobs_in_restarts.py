@@ -192,6 +192,7 @@ with libais.connect(on_lost=lambda loss: print(loss.kind, flush=True)) as cluste
 """
 
 
+@pytest.mark.previous_release
 @pytest.mark.executed
 def test_rules_beside_a_member_and_a_library_of_the_previous_release(new_cluster, monkeypatch):
     monkeypatch.setattr(limits, "JOB_RETURN_WAIT", 0.1)
@@ -212,19 +213,14 @@ def test_rules_beside_a_member_and_a_library_of_the_previous_release(new_cluster
         with jobs.get(TIMEOUT) as job:
             assert job.deliveries == 1
 
-        # The previous daemon cannot return a job without the risk of a dead letter, so the job stays.
-        jobs.put_many([b"stays", b"returns"])
-        job = jobs.get(TIMEOUT)
-        with pytest.raises(TimeoutError):
-            jobs.get(0.5)
-        job.ack()
-
         cluster.start()
-        with inside(new), libais.connect(timeout=TIMEOUT) as on_new:
-            skipping = on_new.queue("jobs", max_deliveries=1, backoff=0.01)
-            held = [skipping.get(TIMEOUT) for _ in range(3)]
-            assert [job.deliveries for job in held] == [1, 2, 3]
-            wait_until(lambda: jobs.counts().unacknowledged == 1, TIMEOUT, "the old member agrees")
-            held[-1].ack()
-        wait_until(lambda: jobs.counts() == EMPTY, TIMEOUT, "the old member agrees")
+        for node in (old, new):
+            jobs.put(b"returns")
+            with inside(node), libais.connect(timeout=TIMEOUT) as connection:
+                skipping = connection.queue("jobs", max_deliveries=1, backoff=0.01)
+                held = [skipping.get(TIMEOUT) for _ in range(3)]
+                assert [job.deliveries for job in held] == [1, 2, 3]
+                wait_until(lambda: jobs.counts().unacknowledged == 1, TIMEOUT, "the old member agrees")
+                held[-1].ack()
+            wait_until(lambda: jobs.counts() == EMPTY, TIMEOUT, "the old member agrees")
         assert on_old.queue("jobs.dead").counts() == EMPTY

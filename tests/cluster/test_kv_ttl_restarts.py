@@ -1,4 +1,4 @@
-"""Keys with a ttl through restarts of real nodes, and beside earlier releases."""
+"""Keys with a ttl through restarts of real nodes, and beside the previous release."""
 
 from __future__ import annotations
 
@@ -10,12 +10,11 @@ import pytest
 
 import libais
 from aisexec_ipc import kv
-from libais import ckpt
-from libais.errors import NoSpaceError, VersionError
+from libais.errors import NoSpaceError
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, python_of
-from tests.harness.released import BUILD_TIMEOUT, REFUSED, released
+from tests.harness.released import BUILD_TIMEOUT, released
 from tests.harness.wait import wait_until
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(BUILD_TIMEOUT + 120)]
@@ -78,14 +77,14 @@ def test_key_keeps_its_time_through_a_rolling_restart(new_cluster):
         assert 3 <= seconds_used(node) <= time.monotonic() - began + 1
 
 
-def test_members_keep_the_leases_alike_until_the_last_is_upgraded(new_cluster):
+def test_leases_end_with_their_keys_before_and_after_the_last_upgrade(new_cluster):
     cluster = new_cluster("aa", Settings(quorum=QUORUM | {"two_node": 1}, checkout=released()))
     cluster[1].install(None)
     cluster.start()
     for node in cluster.nodes.values():
         write_and_delete_tokens(node)
         run_old_program(node)
-    assert lease_counts(cluster) == [2 * TOKENS + 2] * 2
+    wait_until(lambda: lease_counts(cluster) == [0, 0], TIMEOUT, "the leases have ended")
     with inside(cluster[2]), libais.connect(timeout=TIMEOUT) as connection:
         connection.settings("state", durable=False)["new"] = "text"
         connection.kv.put("short", "", ttl=2)
@@ -95,7 +94,7 @@ def test_members_keep_the_leases_alike_until_the_last_is_upgraded(new_cluster):
     cluster.start()
     run_old_program(cluster[1])
     write_and_delete_tokens(cluster[2])
-    wait_until(lambda: lease_counts(cluster) == [2 * TOKENS + 2] * 2, TIMEOUT, "only the old leases are left")
+    wait_until(lambda: lease_counts(cluster) == [0, 0], TIMEOUT, "the leases have ended")
 
 
 def test_store_that_is_full_of_tokens_refreshes_them_and_keeps_their_time(new_cluster):
@@ -123,21 +122,3 @@ def test_store_that_is_full_of_tokens_refreshes_them_and_keeps_their_time(new_cl
         store.delete("token/", prefix=True)
         store.put("after the deletion", "", ttl=LONG)
     wait_until(lambda: lease_counts(cluster) == [2, 2], TIMEOUT, "the leases have ended")
-
-
-def test_calls_that_a_refused_daemon_lacks_say_so(new_cluster):
-    cluster = new_cluster("a", Settings(quorum=QUORUM, checkout=released(REFUSED)))
-    cluster.start()
-    with inside(cluster[1]), libais.connect(timeout=TIMEOUT) as connection, ckpt.Handle() as handle:
-        mapping = handle.mapping("state")
-        mapping["key"] = b""
-        for attempt in (
-            lambda: connection.kv.put("key", "", ttl=LONG),
-            lambda: connection.kv.compare_and_swap("key", None, "", ttl=LONG),
-            lambda: connection.settings("state"),
-            lambda: handle.open("other", ckpt.Attributes()),
-            mapping.popitem,
-            mapping.clear,
-        ):
-            with pytest.raises(VersionError, match="older than aisexec"):
-                attempt()

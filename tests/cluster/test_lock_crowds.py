@@ -5,9 +5,8 @@ import sys
 
 import pytest
 
-from libais.errors import VersionError
 from tests.harness.config_file import Settings
-from tests.harness.released import REFUSED, released
+from tests.harness.released import released
 from tests.harness.shared.cluster.lck import PROVIDER, connect
 from tests.harness.shared.cluster.lock_crowds import KINDS, TIMEOUT, assert_all_granted, new_names, run
 from tests.harness.wait import wait_until
@@ -64,23 +63,13 @@ print(len(grants), len(second_holders))
 """
 
 
+@pytest.mark.previous_release
 def test_daemon_of_the_previous_release_serves_overlapping_callers(new_cluster):
     cluster = new_cluster("a", Settings(checkout=released()))
     cluster.start()
     for kind in KINDS:
         with connect(cluster[1]) as handle:
             assert_all_granted(run(kind, handle, new_names(kind, 1500)))
-
-
-def test_daemon_of_a_refused_release_gives_a_clear_error(new_cluster):
-    def lock_many_names():
-        for name, timeout in new_names("name", 200):
-            handle.exclusive(name, timeout).release()
-
-    cluster = new_cluster("a", Settings(checkout=released(REFUSED)))
-    cluster.start()
-    with connect(cluster[1]) as handle, pytest.raises(VersionError, match="Upgrade it"):
-        lock_many_names()
 
 
 @pytest.mark.tier("all")

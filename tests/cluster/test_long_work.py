@@ -43,6 +43,7 @@ def crash_and_downgrade(node):
     node.start()
 
 
+@pytest.mark.previous_release
 def test_purged_jobs_stay_away_after_a_crash_and_a_downgrade(node):
     released()
     with connect(msg, node) as handle, inside(node), handle.work_queue("jobs", timeout=TIMEOUT) as queue:
@@ -56,6 +57,7 @@ def test_purged_jobs_stay_away_after_a_crash_and_a_downgrade(node):
         assert [job.data for job in handle.browse("jobs")] == [b"new"]
 
 
+@pytest.mark.previous_release
 def test_long_value_replaces_a_deleted_checkpoint_after_a_crash_and_a_downgrade(node):
     released()
     value = os.urandom(17_000_000)

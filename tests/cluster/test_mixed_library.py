@@ -52,6 +52,7 @@ with msg.Handle(retry_for=20) as handle, handle.open("inbox", create=True) as in
 OUTPUT = ["b'1' b'red'", "b'me'", "b'event'", "b'job' 3 0", "b'state'", "b'message'"]
 
 
+@pytest.mark.previous_release
 @pytest.mark.parametrize("old", ["library", "daemon"])
 def test_program_uses_each_service(new_cluster, old):
     checkout = released() if old == "daemon" else None

@@ -41,6 +41,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.previous_release
 def test_program_of_the_previous_release_can_make_its_first_calls_after_the_upgrade(tmp_path):
     for name, folder in ("libais", "libais"), ("aisexec_ipc", "ipc"):
         (tmp_path / name).symlink_to(released() / folder)

@@ -409,6 +409,7 @@ def test_worker_that_hoards_jobs_gets_an_error(open_queue, short_stall, monkeypa
     jobs.ack_many(held)
 
 
+@pytest.mark.previous_release
 def test_worker_does_not_wait_forever_with_the_previous_daemon(new_cluster, short_stall, caplog):
     nodes = new_cluster("a", Settings(checkout=released()))
     nodes.start()
@@ -430,7 +431,7 @@ def test_work_queue_refuses_a_daemon_that_is_too_old(new_cluster):
     nodes = new_cluster("a", Settings(checkout=released(REFUSED)))
     nodes.start()
     with inside(nodes[1]), libais.connect(timeout=TIMEOUT) as cluster:
-        with pytest.raises(VersionError, match=r"older than aisexec 2\.0\.0"):
+        with pytest.raises(VersionError, match=r"older than aisexec 2\.1\.0"):
             cluster.queue("jobs", durable=False)
         assert not cluster.closed
 

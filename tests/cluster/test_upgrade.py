@@ -27,14 +27,7 @@ from tests.harness.fence import Fence
 from tests.harness.inside import inside
 from tests.harness.node import RESTART_TOKEN, TIMEOUT, AisexecNode, Node, python_of
 from tests.harness.power import lose_power
-from tests.harness.released import (
-    BUILD_TIMEOUT,
-    OLDEST_LIBRARY,
-    PREVIOUS,
-    REFUSED,
-    extract_old_guard,
-    released,
-)
+from tests.harness.released import BUILD_TIMEOUT, OLDEST_LIBRARY, PREVIOUS, REFUSED, released
 from tests.harness.shared.cluster.upgrade import upgrade_node
 from tests.harness.wait import wait_until
 
@@ -232,6 +225,7 @@ def protocol_level(node: Node) -> object:
         return keys.get("runtime.aisexec.protocol_level").plain
 
 
+@pytest.mark.previous_release
 @pytest.mark.alone
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 @pytest.mark.parametrize(("transport", "restart"), [("knet", True), variant("udpu", False)])
@@ -268,7 +262,7 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
         workers[nodeid] = Worker(cluster[nodeid], jobs, incarnation)
         assert not jobs.wrong
         assert serves_work_queue(cluster[nodeid])
-        assert protocol_level(cluster[nodeid]) == (12 if nodeid == 3 else 11)
+        assert protocol_level(cluster[nodeid]) == (13 if nodeid == 3 else 12)
     check_total_order(cluster)
     check_checkpoint(cluster, b"end")
     for worker in workers.values():
@@ -301,6 +295,7 @@ def starts(notes: Path) -> list[str]:
     return [line.split()[0] for line in notes.read_text().splitlines()]
 
 
+@pytest.mark.previous_release
 @pytest.mark.alone
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 @pytest.mark.parametrize("order", [(1, 2), variant((2, 1))])
@@ -320,6 +315,7 @@ def test_two_servers_upgrade_without_a_fence(
     assert (fence.off, "twice" in starts(notes)) == ([f"node{order[0]}"], False)
 
 
+@pytest.mark.previous_release
 @pytest.mark.alone
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_maintenance_survives_the_upgrade(new_cluster: NewCluster, tmp_path: Path) -> None:
@@ -334,6 +330,7 @@ def test_maintenance_survives_the_upgrade(new_cluster: NewCluster, tmp_path: Pat
     assert (starts(notes), fence.off) == (["begins"], [])
 
 
+@pytest.mark.previous_release
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_free_locks_are_granted_while_an_old_node_is_stopped(new_cluster: NewCluster) -> None:
     settings = Settings(quorum={"provider": "corosync_votequorum"}, checkout=released())
@@ -351,6 +348,7 @@ def test_free_locks_are_granted_while_an_old_node_is_stopped(new_cluster: NewClu
             assert lock.number > 0
 
 
+@pytest.mark.previous_release
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_delays_of_jobs_work_beside_the_previous_release(new_cluster: NewCluster) -> None:
     totem, quorum = {"token": RESTART_TOKEN}, {"provider": "corosync_votequorum"}
@@ -390,6 +388,7 @@ def mixed_cluster(new_cluster: NewCluster, old: Path, old_nodes: Sequence[int]) 
     return cluster
 
 
+@pytest.mark.tier("all")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster) -> None:
     old = released(REFUSED)
@@ -399,17 +398,18 @@ def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster) -> No
     cluster[3].launch()
     assert cluster[3].wait() != 0
     assert "this node is too old to join aisexec" in cluster[3].log.text()
-    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 2\.0\.0", TIMEOUT)
+    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 2\.1\.0", TIMEOUT)
     cluster.wait_formed((1, 2))
     check_old_program(cluster[1], old)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewCluster) -> None:
     cluster = mixed_cluster(new_cluster, released(REFUSED), [1, 2])
     cluster[3].launch()
     assert cluster[3].wait() == ExitCode.INIT_SERVICES
-    assert "upgrade through 2.0.0, or with all nodes stopped" in cluster[3].log.text()
+    assert "upgrade through 2.1.0, or with all nodes stopped" in cluster[3].log.text()
     cluster.wait_formed((1, 2))
     with inside(cluster[1]), lck.Handle(retry_for=TIMEOUT) as locks, locks.exclusive("l", TIMEOUT) as lock:
         assert lock.number > 0
@@ -453,6 +453,7 @@ def check_state_and_failover(cluster: Cluster, notes: Path) -> None:
     assert "twice" not in starts(notes)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.alone
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_outdated_cluster_upgrades_with_all_nodes_stopped(new_cluster: NewCluster, tmp_path: Path) -> None:
@@ -466,6 +467,7 @@ def test_outdated_cluster_upgrades_with_all_nodes_stopped(new_cluster: NewCluste
     check_state_and_failover(cluster, notes)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.alone
 @pytest.mark.timeout(2 * BUILD_TIMEOUT + 120)
 def test_outdated_cluster_upgrades_through_the_previous_release(
@@ -482,39 +484,3 @@ def test_outdated_cluster_upgrades_through_the_previous_release(
         check_checkpoint(cluster, b"%d" % node.nodeid)
     assert starts(notes) == ["begins"]
     check_state_and_failover(cluster, notes)
-
-
-OLD_GUARD_WITHOUT_DAEMON = """
-import socket, subprocess, sys
-from aisexec.host.guard_files import name_of
-from aisexec_guard.launch import START
-sources, state_dir, run = sys.argv[1:]
-name = name_of(state_dir)
-own, other = socket.socketpair()
-start = START.format(path=[sources], package="aisexec_guard", module="main")
-argv = [sys.executable, "-ISc", start, str(other.fileno()), name, f"{run}/{name}.json"]
-guard = subprocess.Popen(argv, pass_fds=[other.fileno()], start_new_session=True)
-other.close()
-own.recv(1)
-print(flush=True)
-sys.stdin.read()
-print(guard.poll())
-own.close()
-guard.wait()
-"""
-
-
-@pytest.mark.tier("ci")
-def test_daemon_starts_only_once_an_old_guard_has_exited(new_cluster: NewCluster, tmp_path: Path) -> None:
-    cluster = new_cluster("a", Settings("knet"))
-    node = cluster[1]
-    extract_old_guard(tmp_path)
-    argv = [sys.executable, "-c", OLD_GUARD_WITHOUT_DAEMON, tmp_path, node.state_dir, node.run_dir]
-    parent = node.popen(argv, stdin=subprocess.PIPE)
-    assert parent.stdout is not None
-    parent.stdout.readline()
-    node.launch()
-    assert node.wait() == ExitCode.INIT_SERVICES
-    assert "The guard on this node is of release 1.5.0 or earlier" in node.log.text()
-    assert parent.communicate(timeout=TIMEOUT)[0] == "None\n", "the guard was still running"
-    cluster.start()

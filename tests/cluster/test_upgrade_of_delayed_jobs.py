@@ -28,6 +28,7 @@ AGE = 5.0
 """The least age of the jobs at the first stop. A delay that started again would end at least this late."""
 
 
+@pytest.mark.previous_release
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 @pytest.mark.parametrize("nodes", ["aa", variant("aaa")])
 def test_rolling_upgrade_keeps_delayed_jobs_and_their_times(new_cluster: NewCluster, nodes: str) -> None:

@@ -26,6 +26,7 @@ service {name} {{
 OUTPUTS = {"plain": "database is busy: 3 locks", "phrase": "database is still busy: 3 locks"}
 
 
+@pytest.mark.previous_release
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_both_releases_agree_whatever_a_check_prints(new_cluster, tmp_path):
     flag = tmp_path / "busy"

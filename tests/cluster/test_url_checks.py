@@ -104,12 +104,12 @@ class Site:
     def wait_for_log(self, text: str) -> None:
         self.wait(lambda: text in self.logs())
 
-    def wait_for_tests(self, name: str, agent: str = "aisexec") -> None:
-        """Wait until a server has answered five more requests of this client."""
+    def wait_for_tests(self, name: str) -> None:
+        """Wait until a server has answered five more requests of the check."""
         log = self.directory / f"{name}.log"
         self.wait(log.exists)
-        before = log.read_text().count(agent)
-        self.wait(lambda: log.read_text().count(agent) >= before + 5)
+        before = log.read_text().count("aisexec")
+        self.wait(lambda: log.read_text().count("aisexec") >= before + 5)
 
     def checkers(self, nodeid: int) -> set[str]:
         namespace = self.cluster[nodeid].host.name
@@ -150,35 +150,21 @@ def test_failures_restart_and_move_a_service(new_cluster: NewCluster, tmp_path: 
     assert PASSWORD not in site.logs()
 
 
-def test_previous_release_refuses_the_change_but_can_miss_it(new_cluster: NewCluster, tmp_path: Path) -> None:
-    site = Site(new_cluster, tmp_path, "aaa", released())
-    cluster, old = site.cluster, cast(AisexecNode, site.cluster[2])
-    for nodeid, node in cluster.nodes.items():
-        (node.directory / "amf.conf").write_text(site.service().replace("check = ", "check = true # "))
-        if nodeid != 2:
-            cast(AisexecNode, node).install(None)
-    cluster.start()
-    site.wait_for_log("web on node1: active")
-    status, output = site.apply(1, site.service())
-    assert status != 0
-    assert "needs aisexec 2.1.0, but a node runs 2.0.0" in output
-
-    old.stop()
-    cluster.wait_formed((1, 3))
+def test_check_continues_through_the_upgrade(new_cluster: NewCluster, tmp_path: Path) -> None:
+    site = Site(new_cluster, tmp_path, "aa", released())
+    site.cluster.start()
     assert site.apply(1, site.service())[0] == 0
+    site.wait_for_log("web on node1: active")
     site.wait_for_tests("web-node1")
-    cluster.start()
-    site.wait(lambda: "Now using the service definitions from the cluster" in old.log.text(0))
-    site.wait(lambda: site.aisctl(1, "service", "move", "web", "node2")[0] == 0)
-    site.wait_for_tests("web-node2", agent="None")
-    site.aisctl(1, "status")
-
-    old.signal(signal.SIGRTMIN)  # its guard keeps the service
-    old.wait()
-    old.install(None)
-    cluster.start()
-    site.wait_for_tests("web-node2")
-    site.wait(lambda: PASSWORD in (old.directory / "amf.conf").read_text().partition("# ")[0])
+    for node in site.cluster.nodes.values():
+        node.signal(signal.SIGRTMIN)  # its guard keeps the service
+        node.wait()
+        cast(AisexecNode, node).install(None)
+        site.cluster.start()
+        site.wait_for_tests("web-node1")
     assert "its check" not in site.logs()
+    assert "web on node2: active" not in site.logs()
+
+    (tmp_path / "web-node1").write_text("503")
+    site.wait_for_log("http://localhost:8080/health answered with status 503")
     assert PASSWORD not in site.logs()
-    assert cluster[1].log.text(0).count("web on node2: active") == 1

@@ -138,6 +138,7 @@ def test_recorded_values_of_the_previous_release(source):
     assert as_text(unpack_document(document.data, document.fingerprint).cluster) == as_text(document.cluster)
 
 
+@pytest.mark.previous_release
 @pytest.mark.tier("ci")
 def test_previous_release_computes_the_same_digests_fingerprints_and_keys():
     checkout, drawn = released(), [generated(seed) for seed in range(600)]
