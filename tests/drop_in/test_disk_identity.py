@@ -86,10 +86,9 @@ def test_only_one_disk_is_refused(tmp_path):
             machine.run("systemctl enable --now corosync")
         see(alpha, "aisctl status")
 
-        # A member of the previous release reports no disks, and must get no message that it does not know.
+        # Each release understands the other's report of its disks.
         for machine in (alpha, beta):
-            machine.path("/root/draft").write_text(replicas(SHARED))
-            assert "have not been compared" in machine.run("aisctl config check /root/draft", TIMEOUT)
+            assert refused(machine, STEPS) == {"replicas on one disk", "two names"}
 
         servers.install("beta")
         see(beta, "aisctl status")

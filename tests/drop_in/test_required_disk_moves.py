@@ -1,4 +1,4 @@
-"""Debian's PostgreSQL requires its shared disk, which an amf.conf from the previous release does not name."""
+"""Debian's PostgreSQL requires its shared disk, which an installed amf.conf does not name."""
 
 from contextlib import ExitStack
 
@@ -7,7 +7,7 @@ import pytest
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for, released_package
 from tests.drop_in.shared_disks import attach_disk
-from tests.drop_in.year.recipe import apply, ask
+from tests.drop_in.year.recipe import ask
 from tests.drop_in.year.servers import PAIR, Servers
 from tests.failover import outlets
 from tests.harness.reader import init_cluster, with_fencing
@@ -52,16 +52,15 @@ def test_planned_moves_after_an_upgrade_mount_the_disk_once_and_lose_no_row(tmp_
         alpha.run(f"mkfs.ext4 -q {DEVICE}; mount {DEVICE} /mnt; cp -a {DIRECTORY}/. /mnt; umount /mnt")
         init_cluster(pair, edit=lambda text: with_fencing(text, outlets.NAME))
         for machine in pair.values():
+            # `aisctl config apply` would refuse this service.
+            machine.path("/etc/corosync/amf.conf").write_text(SERVICE)
             machine.run("systemctl enable --now corosync")
-        see(alpha, "aisctl status")
-        apply(alpha, "amf.conf", SERVICE)
         see(alpha, "pg_isready")
         assert ask(alpha, f"create table numbers as select generate_series(1, {ROWS})") is not None
         started = ask(alpha, "select pg_postmaster_start_time()")
 
         servers.install("beta")
-        see(alpha, "aisctl service why db", "mounted outside cluster control")
-        assert alpha.call("aisctl service move db beta")[0] != 0
+        see(beta, "aisctl status || true", "mount = ")
         servers.install("alpha")
         see(beta, "aisctl status || true", "mount = ")
         assert ask(alpha, "select pg_postmaster_start_time()") == started

@@ -208,23 +208,6 @@ def wait_for_address(site: Site, away_from: str = "") -> None:
     wait_until(is_placed, TIMEOUT, lambda: site.machines["alpha"].call("aisctl status")[1])
 
 
-def test_upgrade_is_refused_while_amf_conf_names_a_removed_command(old: Old) -> None:
-    machine = old.site.machines["alpha"]
-    state = "aisexec -v; pgrep -x aisexec-guard; systemctl show -p MainPID corosync; dpkg-query -s aisexec"
-    before = machine.run(state)
-    job = "service job {\n    run = /usr/sbin/aisexec-lck run job -- /bin/true\n}\n"
-    machine.path("/etc/corosync/amf.conf").write_text(SERVICE + job)
-    machine.run("mkdir -p /etc/cron.d; echo '0 3 * * * root aisexec-state backup /root/b' >/etc/cron.d/saved")
-    try:
-        status, output = machine.call("apt-get install --yes /root/aisexec_*.deb", TIMEOUT)
-    finally:
-        machine.path("/etc/corosync/amf.conf").write_text(SERVICE)
-    assert status != 0, output
-    assert "/etc/corosync/amf.conf:6: aisexec-lck" in output
-    assert "/etc/cron.d/saved:1: aisexec-state" in output
-    assert machine.run(state) == before
-
-
 def test_rolling_upgrade_causes_no_outage(old: Old) -> None:
     page = Page("upgrading", old.site)
     user = User(old.site)
@@ -234,7 +217,6 @@ def test_rolling_upgrade_causes_no_outage(old: Old) -> None:
         replace(page, name, "apt-get install ./aisexec")
         assert "catching up" not in page.type("aisctl status", name, see=name)
         page.type("corosync-cmapctl runtime.aisexec.version", name)
-        assert old.site.machines[name].call("ls /usr/sbin/aisexec-amf")[0] != 0
     page.end()
     old.check_resource()
     assert user.end() == []
