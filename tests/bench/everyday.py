@@ -98,10 +98,6 @@ def comparison(load: Load) -> Comparison:
     match load.operation:
         case "events":
             kind, ratio = REDIS, 1.0
-        case "lock":
-            ratio = 0.33 if load.style == THREADS else 0.17
-        case "overwrite" if load.style == THREADS and load.callers > 1:
-            ratio = 0.25
         case "new_key":
             kind, operation, ratio = OURS, "overwrite", 1.0
         case "clear":

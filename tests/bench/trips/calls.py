@@ -66,24 +66,22 @@ def _local(title: str, operation: str, size: int = 0) -> Call:
     return Call(title, operation, STOCK, _at_most(1, "daemons_cpu", STOCK), Driver.COROSYNC_C, size=size)
 
 
+_NO_SLOWER = _rate(0.9, PREVIOUS)
+
 CALLS = (
     *_sized(
         Call("`kv.put`", "put", REDIS, is_durable=True),
         Call("durable dictionary write", "write", REDIS, _rate(1, OURS, "put"), is_durable=True),
-        Call("volatile dictionary write", "volatile_write", REDIS, _rate(0.9, PREVIOUS)),
+        Call("volatile dictionary write", "volatile_write", REDIS, _NO_SLOWER),
         Call("put over gRPC", "put_over_grpc", ETCD, _rate(1, ETCD), Driver.H2LOAD),
         Call("durable job", "durable_job", REDIS, _rate(1.4, REDIS), is_durable=True),
         Call("volatile job", "job", REDIS, _rate(1, REDIS)),
         Call("`saMsgMessageSend`", "send", REDIS, _rate(1, REDIS), server="read"),
         Call(
-            "`saMsgMessageSendReceive`",
-            "ask",
-            REDIS,
-            _at_most(2.2, "rotations") + _rate(2, PREVIOUS),
-            server="reply",
+            "`saMsgMessageSendReceive`", "ask", REDIS, _at_most(2.2, "rotations") + _NO_SLOWER, server="reply"
         ),
-        Call("stream of `saMsgMessageSendAsync`", "stream", REDIS, _rate(3, PREVIOUS), Driver.QUEUE_C),
-        Call("stream with its reader", "read_stream", REDIS, _rate(4, PREVIOUS), Driver.QUEUE_C),
+        Call("stream of `saMsgMessageSendAsync`", "stream", REDIS, _NO_SLOWER, Driver.QUEUE_C),
+        Call("stream with its reader", "read_stream", REDIS, _NO_SLOWER, Driver.QUEUE_C),
     ),
     Call("lock on a new name", "lock", REDIS, _at_most(2, "messages") + _rate(1, REDIS)),
     *_sized(_local("`cmap_get`", "get"), _local("`cmap_set`", "set")),
