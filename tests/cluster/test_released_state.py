@@ -76,7 +76,7 @@ def test_state_of_a_release_opens_whole(new_cluster, tmp_path, version, source):
 
 
 @pytest.mark.parametrize("source", [JOURNAL_FOLDER, BACKUP])
-@pytest.mark.parametrize("version", [variant("1.13.0"), "2.0.0"])
+@pytest.mark.parametrize("version", [variant("1.13.0"), "2.0.0", "2.1.0"])
 def test_delayed_jobs_stay_delayed_until_they_are_due(new_cluster, tmp_path, version, source):
     cluster = new_cluster("a")
     node = cluster[1]

@@ -31,6 +31,7 @@ RELEASES = {
     "1.12.0": ("addf53d2", "aisexec_tools.compat.state"),
     "1.13.0": ("3281579a", "aisexec_tools.compat.state"),
     "2.0.0": ("8b465906", "aisexec_tools.aisctl state"),
+    "2.1.0": ("2b9d211bf", "aisexec_tools.aisctl state"),
 }
 """The commit of each release that has a journal, and what `python -m` runs for its backups."""
 BACKUP = "backup"
