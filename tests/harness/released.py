@@ -17,9 +17,6 @@ import pytest
 
 from tests.harness.node import ROOT
 
-OLD_GUARD = "394ec47f"
-"""Release 1.4.0, whose guard is refused. That guard needs no build."""
-
 OLDEST_LIBRARY = "a0f34fee"
 """Release 1.11.0, the oldest one whose library is said to work."""
 
@@ -57,15 +54,6 @@ def released(commit: str = PREVIOUS, *, optimise: bool = False) -> Path:
             _build(commit, checkout, optimise)
             done.touch()
     return checkout.resolve()
-
-
-def extract_old_guard(directory: Path) -> None:
-    """Put the package `aisexec_guard` of OLD_GUARD into a directory."""
-    command = ["git", "archive", "--prefix=aisexec_guard/", f"{OLD_GUARD}:guard"]
-    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"needs commit {OLD_GUARD}, which this shallow clone lacks: git fetch --unshallow")
-    subprocess.run(["tar", "-x"], input=archive.stdout, cwd=directory, check=True)
 
 
 def _build(commit: str, checkout: Path, optimise: bool) -> None:
