@@ -1,4 +1,4 @@
-"""Records the inputs and assignments of AMF's table under release 2.0.0, for `table_replay.py`.
+"""Records the inputs and assignments of AMF's table under the previous release, for `table_replay.py`.
 
     python -m tests.released.table_inputs scenarios     the release's own scenario tests, and simulator seeds
     python -m tests.released.table_inputs placement     random placement rules, reloads and failures
@@ -17,11 +17,12 @@ from random import Random
 import pytest
 
 from aisexec.config.types.canonical import as_json
-from aisexec.services.base.messages import LEVEL_2_0_0
+from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.failover.amf import codec, engine
 from aisexec.services.failover.amf.messages import RenewLease
 from aisexec_ipc.layouts.amf import Operation
 
+RELEASE = "2.1.0"
 SCENARIOS = [
     "amf", "amf_admin_merge", "amf_changes", "amf_components", "amf_failures", "amf_fitness",
     "amf_maintenance", "amf_placement", "amf_promotion", "amf_renaming", "amf_restarts", "amf_stop_order",
@@ -76,8 +77,8 @@ class Recorder:
             except Exception:
                 self._ended.add(amf)
                 raise
-            # Beside a member of 1.13.0, the release follows rules that no later release needs.
-            if amf.table.protocol_level < LEVEL_2_0_0 or len(trace) == STEPS_MAX:
+            # Beside an older member, the release follows rules that no later release needs.
+            if amf.table.protocol_level < PROTOCOL_LEVEL or len(trace) == STEPS_MAX:
                 self._ended.add(amf)
             if step and amf not in self._ended:
                 before, self._assignments[amf] = self._assignments.get(amf, {}), assignments_of(amf.table)
@@ -197,7 +198,7 @@ PARTS = {"scenarios": run_scenarios, "placement": run_placement}
 
 
 def path_of(part):
-    return Path(__file__).resolve().with_name(f"table-2.0.0-{part}.json.xz")
+    return Path(__file__).resolve().with_name(f"table-{RELEASE}-{part}.json.xz")
 
 
 def record(part):

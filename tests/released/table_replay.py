@@ -1,11 +1,11 @@
-"""Feeds today's table with the inputs that table_inputs.py has recorded under release 2.0.0."""
+"""Feeds today's table with the inputs that table_inputs.py has recorded under the previous release."""
 
 import json
 import lzma
 from functools import cache
 
 from aisexec.config.types.cluster import Cluster
-from aisexec.services.base.messages import LEVEL_2_0_0
+from aisexec.services.base.messages import OLDEST_LEVEL
 from aisexec.services.configuration.definitions.document import _from_json
 from aisexec.services.failover.amf import codec
 from aisexec.services.failover.amf.admin.operations import apply_command
@@ -17,7 +17,7 @@ from aisexec.services.failover.amf.table.reload import migrate
 from aisexec.services.failover.amf.table.scheduler import schedule
 from aisexec.services.failover.amf.table.snapshot import restore
 from aisexec.services.failover.amf.table.state import Table
-from tests.released.table_inputs import PARTS, assignments_of, changes, path_of
+from tests.released.table_inputs import PARTS, RELEASE, assignments_of, changes, path_of
 
 
 @cache
@@ -69,7 +69,7 @@ class Replay:
             restore(table, codec.unpack_entries(bytes.fromhex(facts["snapshot"])))
         if facts["merged"]:
             events.on_merge(table)
-        events.on_protocol_level(table, LEVEL_2_0_0)
+        events.on_protocol_level(table, OLDEST_LEVEL)
         events.on_new_ring(table, all_report=self._all_report)
         if not facts["participates"]:
             events.on_mismatch(table)
@@ -96,5 +96,5 @@ def differences():
             before, after = after, assignments_of(table)
             if (changed := changes(before, after)) != step[-1]:
                 cause = decoded(step[2])[0] if step[0] == "message" else step[0]
-                yield f"{name}, step {index} ({cause}): 2.0.0 has {step[-1]}, and this release {changed}"
+                yield f"{name}, step {index} ({cause}): {RELEASE} has {step[-1]}, and this one {changed}"
                 break
