@@ -90,7 +90,7 @@ class WorkRequest(IntEnum):
     RETURN = 52
     """Abandons the deliveries whose tags follow, but makes no job a dead letter.
 
-    It has no RESULT.
+    With `max_deliveries` 1, it is an UNCOUNT instead.  It has no RESULT.
     """
 
 

@@ -123,6 +123,8 @@ class WorkQueue(WorkCalls):
         self._has_warned_of_drop = False
         self._prefetch = 1
         self._has_ack_timeout = False
+        self._returns_skipped = False
+        """False if the worker may be collecting a batch, or if no job may begin twice."""
         self._returning: dict[int, Job] = {}
         """The prefetched jobs that `close` gives back, by tag."""
         self._getters: set[object] = set()
@@ -262,7 +264,8 @@ class WorkQueue(WorkCalls):
 
         If the caller has waited 30 seconds for its own jobs, the oldest stops counting, with a warning.
         With a `prefetch` of 1, each returns to its queue after five minutes of such waits, which double with
-        each delivery.  Neither applies to a job that has a time limit, or runs in a `with` or `keep` block.
+        each delivery, unless `max_deliveries` is 1.  Neither rule applies to a job that has a time limit, or
+        runs in a `with` or `keep` block.
         timeout: seconds to wait for a job; None waits indefinitely, and 0 takes only a job that is queued.
         On timeout, raises EmptyError, NoQuorumError, or TimedOutError while durable state is unavailable.
         Raises CancelledError if the queue is closed meanwhile.
@@ -428,8 +431,7 @@ class WorkQueue(WorkCalls):
 
     def _add_wait(self, caller: Owner, began: float, now: float) -> dict[int, float]:
         """Count a wait against the caller's skipped jobs.  Return the time at which each is overdue."""
-        # With a larger prefetch, a worker may be collecting a batch.
-        if self._prefetch > 1:
+        if not self._returns_skipped:
             return {}
         jobs = {tag: self._unsettled[tag] for tag in self._skipped(caller) if tag not in self._running}
         # Nobody inherits these jobs.  If their owner has ended, it may have passed them to any other task.
@@ -626,6 +628,7 @@ class WorkQueue(WorkCalls):
     def _open(self, request: WorkOpenRequest, backoff: Backoff | None, timeout: float | None) -> Steps[None]:
         self._backoff, self._dead_letter = backoff, name_of(request.dead_letter) or self._dead_letter
         self._prefetch, self._has_ack_timeout = request.prefetch, request.ack_timeout < TIME_END
+        self._returns_skipped = request.prefetch == 1 and request.max_deliveries != 1
         tail = b"" if backoff is None else BACKOFF.pack(backoff.first, backoff.longest)
         request = request._replace(size=WORK_OPEN_REQUEST.size + len(tail))
         deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN

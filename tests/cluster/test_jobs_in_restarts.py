@@ -10,6 +10,7 @@ import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 
@@ -48,7 +49,7 @@ def test_rolling_restart_counts_no_delivery(nodes):
     losses = []
     for node in nodes:
         with connect(node, on_lost=losses.append) as cluster:
-            jobs = cluster.queue("long", max_deliveries=1)
+            jobs = cluster.queue("long", max_deliveries=2)
             if node.nodeid == 1:
                 jobs.put(b"job")
             job = jobs.get(TIMEOUT)
@@ -59,6 +60,21 @@ def test_rolling_restart_counts_no_delivery(nodes):
     assert sum(loss.kind == "jobs" for loss in losses) == 3
     with connect(nodes[1]) as cluster, cluster.queue("long").get(TIMEOUT) as job:
         assert job.deliveries == 1
+
+
+def test_restart_makes_dead_letters_of_jobs_with_one_delivery(nodes):
+    with connect(nodes[1]) as cluster:
+        jobs = cluster.queue("payments", max_deliveries=1, prefetch=2)
+        jobs.put_many(["running", "prefetched", "waiting"])
+        running = jobs.get(TIMEOUT)
+        restart(nodes, 1)
+        with pytest.raises(libais.JobLostError):
+            running.ack()
+        with jobs.get(TIMEOUT) as job:
+            assert job.data == b"waiting"
+        assert jobs.counts() == EMPTY
+        dead = cluster.queue("payments.dead", prefetch=2)
+        assert [job.data for job in (dead.get(TIMEOUT), dead.get(TIMEOUT))] == [b"running", b"prefetched"]
 
 
 def test_restart_repeats_only_the_running_job_of_those_prefetched(nodes):
@@ -139,7 +155,7 @@ def test_serve_survives_a_restart_that_takes_its_lock(nodes, is_async):
 
     stop, runs = threading.Event(), []
     with connect(nodes[1]) as cluster, ThreadPoolExecutor(1) as pool:
-        jobs = cluster.queue("locked", max_deliveries=1)
+        jobs = cluster.queue("locked", max_deliveries=2)
         jobs.put(b"job")
         if is_async:
             coroutine = jobs.aserve(lambda job: asyncio.to_thread(handle, job), 1, stop)
@@ -178,15 +194,53 @@ def test_serve_ends_if_its_callers_lock_is_lost():
         lock = cluster.lock("leader")
         node.restart()
         with pytest.raises(libais.LockLostError):
-            jobs.serve(lambda job: cluster.kv.put("key", job.data))
+            jobs.serve(pytest.fail)
         lock.release()
-        assert jobs.counts() == msg.JobCounts(waiting=1, delayed=1, unacknowledged=0)
+        assert jobs.counts() == msg.JobCounts(waiting=2, delayed=0, unacknowledged=0)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_only_the_leader_serves_after_a_restart(is_async):
+    def handle(leadership, job):
+        runs.append((job.data, leadership.number))
+
+    def lead(cluster):
+        def serve(leadership):
+            terms.append(leadership.number)
+            return (jobs.aserve if is_async else jobs.serve)(partial(handle, leadership), 2, stop)
+
+        jobs = cluster.queue("led")
+        if is_async:
+            asyncio.run(libais.AsyncConnection(cluster).lead("chief", serve, stop=stop))
+        else:
+            cluster.lead("chief", serve, stop=stop)
+
+    stop, terms, runs = threading.Event(), [], []
+    with dev_node() as node, connect(node) as one, connect(node) as two, ThreadPoolExecutor(2) as pool:
+        candidates = [pool.submit(lead, cluster) for cluster in (one, two)]
+        try:
+            wait_until(lambda: terms, TIMEOUT, "one program leads")
+            node.restart()
+            wait_until(lambda: len(terms) == 2, TIMEOUT, "one program leads again")
+            two.queue("led").put_many(map(str, range(50)))
+            wait_until(lambda: len(runs) == 50, TIMEOUT, "all jobs have run")
+        finally:
+            stop.set()
+        assert [candidate.result(TIMEOUT) for candidate in candidates] == [None, None]
+    assert {term for _, term in runs} == {terms[1]}
 
 
 HOLDER = """
-import sys, libais
+import contextlib, sys, libais, libais.limits
+libais.limits.JOB_RETURN_WAIT = 0.1
 with libais.connect(on_lost=lambda loss: print(loss.kind, flush=True)) as cluster:
-    job = cluster.queue("jobs", max_deliveries=1).get(40)
+    jobs, once = cluster.queue("jobs", max_deliveries=2), cluster.queue("once", max_deliveries=1)
+    job, pooled = jobs.get(40), once.get(40)
+    with contextlib.suppress(TimeoutError):
+        print("delivered twice:", once.get(1).data)
+    pooled.ack()
+    once.put(b"interrupted")
+    interrupted = once.get(40)
     print(job.deliveries, flush=True)
     sys.stdin.read()
 """
@@ -202,8 +256,10 @@ def test_rules_beside_a_member_and_a_library_of_the_previous_release(new_cluster
     new.install(None)
     cluster.start()
     with inside(old), libais.connect(timeout=TIMEOUT) as on_old:
-        jobs = on_old.queue("jobs", max_deliveries=1)
+        jobs = on_old.queue("jobs", max_deliveries=2)
         jobs.put(b"job")
+        once = on_old.queue("once", max_deliveries=1)
+        once.put(b"pooled")
         command = [python_of(released()), "-P", "-c", HOLDER]
         with new.popen(command, stdin=subprocess.PIPE) as holder:
             assert holder.stdout.readline() == "1\n"
@@ -212,12 +268,14 @@ def test_rules_beside_a_member_and_a_library_of_the_previous_release(new_cluster
             assert [holder.stdout.readline() for _ in range(2)] == ["connection\n", "jobs\n"]
         with jobs.get(TIMEOUT) as job:
             assert job.deliveries == 1
+        with on_old.queue("once.dead").get(TIMEOUT) as job:
+            assert (job.data, once.counts()) == (b"interrupted", EMPTY)
 
         cluster.start()
         for node in (old, new):
             jobs.put(b"returns")
             with inside(node), libais.connect(timeout=TIMEOUT) as connection:
-                skipping = connection.queue("jobs", max_deliveries=1, backoff=0.01)
+                skipping = connection.queue("jobs", max_deliveries=2, backoff=0.01)
                 held = [skipping.get(TIMEOUT) for _ in range(3)]
                 assert [job.deliveries for job in held] == [1, 2, 3]
                 wait_until(lambda: jobs.counts().unacknowledged == 1, TIMEOUT, "the old member agrees")

@@ -110,7 +110,7 @@ def test_job_of_a_failed_thread_or_process_returns(open_queue):
 
 
 def test_time_doubles_and_makes_no_dead_letter(open_queue):
-    jobs = open_queue(max_deliveries=1)
+    jobs = open_queue(max_deliveries=2)
     jobs.put(b"job")
     held = [jobs.get(TIMEOUT)]
     for factor in (1, 2, 4):
@@ -144,6 +144,16 @@ def test_job_that_may_be_running_stays(open_queue, sign):
         assert_none_arrives(jobs, 3 * WAIT)
         assert_none_arrives(open_queue(), 0)
         job.ack()
+
+
+def test_job_with_one_delivery_stays_and_may_still_begin(open_queue):
+    jobs = open_queue(max_deliveries=1)
+    jobs.put(b"job")
+    job = jobs.get(TIMEOUT)
+    assert_none_arrives(jobs, 3 * WAIT)
+    with job:
+        assert_none_arrives(open_queue(), 0)
+    assert jobs.counts() == msg.JobCounts(0, 0, 0)
 
 
 def test_job_in_the_backlog_of_a_pool_gets_its_time_again(open_queue, monkeypatch):

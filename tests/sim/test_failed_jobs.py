@@ -101,14 +101,34 @@ def test_planned_stop_counts_no_delivery(stop: str) -> None:
     assert numbers(after_failures(stop, 2)) == [(0, 1), (0, 1), (0, 1), *OTHERS]
 
 
+@pytest.mark.tier("all", after=1)
+@pytest.mark.parametrize("stop", STOPS)
+def test_planned_stop_makes_dead_letters_of_jobs_with_one_delivery(stop: str) -> None:
+    cluster, _, steps = STOPS[stop]
+    plan = cluster + JOBS.format(queue="jobs") + worker(5, 100, "jobs 3 99 1 0", "1 0 keep")
+    plan += steps.format(at=7, later=12, pid=100) + "\n" + worker(17, 200, "jobs 21 99 1 0", "1 0 ack")
+    some = delivered(plan + worker(19, 300, "jobs.dead 21 99 0 0", "1 0 ack"))
+    assert numbers(some) == [(0, 1), *OTHERS, (0, 1), (1, 1), (2, 1)]
+    assert [one.queue for one in some] == ["jobs"] * 21 + ["jobs.dead"] * 3
+
+
+def test_stop_waits_until_a_slow_disk_has_the_dead_letter() -> None:
+    """The delivery is neither a worker's first nor long, so its beginning is not stored."""
+    plan = ONE + JOBS.format(queue="jobs") + worker(5, 100, "jobs 1 99 1 0", "1 0 ack")
+    plan += "6.9 msg.take 1 100 1 0 keep\n6.95 stall 1 0.6\n7 stop 1 0\n12 start 1\n"
+    some = delivered(plan + worker(17, 200, "jobs 1 99 1 0", "1 0 ack"))
+    assert numbers(some) == [(0, 1), (1, 1), (2, 1)]
+
+
+@pytest.mark.parametrize("most", [1, 2])
 @pytest.mark.parametrize("outcome", ["ack", "nack"])
-def test_worker_settles_its_job_while_the_services_stop(outcome: str) -> None:
+def test_worker_settles_its_job_while_the_services_stop(outcome: str, most: int) -> None:
     plan = THREE + "heal 20\n3 use 1 50 msg\n3 msg.work 1 50 jobs 1 30 0\n4 msg.put 1 50 1 20\n"
-    plan += worker(5, 100, "jobs 1 99 1 0", f"1 2 {outcome}")
+    plan += worker(5, 100, f"jobs 1 99 {most} 0", f"1 2 {outcome}")
     plan += "6 stop 1 2\n7.5 msg.put 1 50 1 20\n11 start 1\n"
-    some = delivered(plan + worker(15, 200, "jobs 1 99 1 0", "1 0 ack"))
+    some = delivered(plan + worker(15, 200, f"jobs 1 99 {most} 0", "1 0 ack"))
     assert [number for _, number in numbers(some)] == [1, 1]
-    assert (some[1].job == some[0].job) == (outcome == "nack")
+    assert (some[1].job == some[0].job) == (outcome == "nack" and most > 1)
 
 
 @pytest.mark.parametrize("cluster", [ONE, THREE], ids=["one", "three"])

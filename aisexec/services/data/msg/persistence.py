@@ -135,6 +135,11 @@ class Persistence(BasePersistence):
         """Begin to commit now. Every node calls this for an operation that will `wait` without a change."""
         self._service.hurry()
 
+    def flush_before_exit(self) -> None:
+        """Let the daemon's exit wait until the changes made so far are on the local disk."""
+        if (journal := self._matching_journal()) is not None:
+            journal.flush_before_exit()
+
     def wait(self, serial: int, answer: Answer) -> None:
         """Call `answer` as soon as all changes made so far are committed."""
         decided = self._service.is_writable and self._table.synchronised

@@ -148,6 +148,11 @@ class Replica:
         """Submit a Fail."""
         self.submit(m.Fail(self._outbox.next_serial(), settle))
 
+    def flush_before_exit(self, name: bytes) -> None:
+        """Let the daemon's exit wait until the local disk has the changes of a durable queue."""
+        if self._persistence is not None and self.is_durable(name):
+            self._persistence.flush_before_exit()
+
     def when_final(self, name: bytes, serial: int, answer: Answer) -> None:
         """Call `answer` when no failure can undo the local operation that has just changed a queue."""
         self._confirmations.wait(self._table.names.get(name), serial, answer)

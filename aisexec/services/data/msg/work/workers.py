@@ -16,6 +16,9 @@ A daemon that is asked to stop serves its workers until its services have stoppe
 workers. It then closes: it refuses puts, which the library repeats with the next daemon, and returns all jobs
 uncounted. It needs quorum for that. The workers get no LOST notice and no further answers, because they lose
 their connections.
+
+With `max_deliveries=1`, a job must not begin twice. A stop therefore fails the deliveries of such a worker
+like any other exit, and a job that it seems to have skipped stays with it.
 """
 
 from __future__ import annotations
@@ -101,6 +104,11 @@ class Session:
     is_grant_unused: bool = False
     """True if a grant was kept from the client after it had cancelled. It is then asked for again."""
 
+    @property
+    def may_repeat(self) -> bool:
+        """False if a job that this worker may have begun must not be delivered again."""
+        return self.worker.max_deliveries != 1
+
 
 @dataclass(slots=True)
 class Unsettled:
@@ -185,10 +193,12 @@ class Workers:
         if session.has_asked and not session.cancels:
             self._replica.submit(Want(session.worker, 0))
         self._give_back(session)
-        # A stopping daemon also stops the workers that are its services.
-        self._end_all(session, WorkOutcome.UNSEEN if self._stop_tag else WorkOutcome.ABANDONED)
+        self._end_all(session)
 
-    def _end_all(self, session: Session, outcome: WorkOutcome) -> None:
+    def _end_all(self, session: Session) -> None:
+        # A stopping daemon also stops the workers that are its services.
+        is_excused = self._stop_tag and session.may_repeat
+        outcome = WorkOutcome.UNSEEN if is_excused else WorkOutcome.ABANDONED
         jobs = [job[:2] for job in session.jobs.values()]
         session.jobs.clear()
         self._settle(session.worker, outcome, jobs)
@@ -227,6 +237,9 @@ class Workers:
 
     def return_skipped(self, session: Session, tags: Sequence[int]) -> None:
         """Fail deliveries that may still be running, and so must not make their jobs dead letters."""
+        if not session.may_repeat:
+            self.uncount(session, tags)  # the library of 2.1.0 asks for this, and then expects room
+            return
         jobs = [job[:2] for tag in tags if (job := session.jobs.pop(tag, None)) is not None]
         self._settle(session.worker._replace(max_deliveries=0, dead_letter=b""), WorkOutcome.ABANDONED, jobs)
         self._ask(session)
@@ -266,7 +279,7 @@ class Workers:
         """End the deliveries with these tags, and answer the call when that has been applied."""
         if self.is_closed:
             return  # an answer would let the worker begin its next prefetched job, which has returned, too
-        if self._stop_tag and outcome in (WorkOutcome.REJECTED, WorkOutcome.ABANDONED):
+        if self._stop_tag and session.may_repeat and outcome in (WorkOutcome.REJECTED, WorkOutcome.ABANDONED):
             self._excuse(session, tags)
         jobs = [job[:2] for tag in tags if (job := session.jobs.pop(tag, None)) is not None]
         if not jobs:
@@ -336,14 +349,14 @@ class Workers:
                 session.jobs[tag] = job._replace(deliveries=job.deliveries - 1)
 
     def close(self) -> None:
-        """Withdraw the workers' requests, and return their jobs uncounted. A second call has no effect."""
+        """Withdraw the workers' requests, and end their deliveries. A second call has no effect."""
         if self.is_closed:
             return
         self.is_closed = True
         for session in self.sessions.values():
             self.cancel(session, 0)
             self._give_back(session)
-            self._end_all(session, WorkOutcome.UNSEEN)
+            self._end_all(session)
 
     # Early requests, which save a worker in a loop one of its two waits for the ring.
 
@@ -351,7 +364,7 @@ class Workers:
         """Note that a worker has done all its jobs. Return the number of jobs to ask for on its behalf."""
         session.expected_until = self._context.now + EARLY_TIME
         # If this node is lost, the others count a delivery. That must not be a job's only one.
-        is_worthwhile = session.turns >= LOOP_MIN and session.worker.max_deliveries != 1
+        is_worthwhile = session.turns >= LOOP_MIN and session.may_repeat
         most = self._begin_asking(session) if is_worthwhile else 0
         if most:
             session.is_early, self._early[session.client] = True, session
@@ -490,6 +503,8 @@ class Workers:
         if missed is None:
             return
         del self._unsettled[number]
+        if self._stop_tag and unsettled.settle.worker.max_deliveries == 1:
+            self._replica.flush_before_exit(unsettled.settle.worker.name)  # or a dead letter could run again
         if unsettled.delay:
             name, total = unsettled.settle.worker.name, len(unsettled.settle.jobs)
             self._replica.when_final(

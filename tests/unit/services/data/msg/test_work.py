@@ -86,6 +86,28 @@ def test_uncounted_jobs_are_limited_and_are_lost_in_notices_that_a_client_can_re
     assert sum(map(len, lost)) == work.PREFETCH_MAX + work.UNCOUNTED_MAX
 
 
+def test_skipped_job_returns_without_becoming_a_dead_letter():
+    (node,), _ = cluster(1)
+    worker = Worker(node, most=2)
+    worker.push(b"a")
+    for delivery in (1, 2, 3):
+        ((tag, _, deliveries),) = worker.take()
+        assert deliveries == delivery
+        worker.ask(WorkRequest.RETURN, 0, work.pack_tags([tag]))
+
+
+def test_skipped_job_with_one_delivery_stays_with_its_worker_and_leaves_room():
+    nodes, ring = cluster(2)
+    worker = Worker(nodes[0], most=1)
+    worker.push(b"a", b"b")
+    first = worker.take()
+    worker.ask(WorkRequest.RETURN, 0, work.pack_tags([first[0][0]]))
+    assert [job[1:] for job in worker.take()] == [(b"b", 1)]
+    assert Worker(nodes[1], most=1).take() == []
+    assert worker.settle(first) == 0
+    assert ring.agree()
+
+
 def looping(node, **options):
     """Return a worker whose last ack has carried a request for the next job."""
     worker = Worker(node, **options)
