@@ -317,6 +317,7 @@ class MsgSendRequest(NamedTuple):
 
     SEND is answered with a header when the message is in the queue.  SEND_ASYNC is answered after the first
     checks, and DELIVERED follows if the flag is set.  SEND_RECEIVE is answered with a ticket or an error.
+    A SEND_ASYNC without the flag is handled and answered as a SEND if its queue may lack room.
     Only SEND_RECEIVE uses `timeout`, in nanoseconds, and `room`, the maximum size of the reply.
     """
 

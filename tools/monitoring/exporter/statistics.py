@@ -630,6 +630,11 @@ STATISTICS: Final = (
         "* messages from clients on this node that were refused because the queue was full",
         "msg_refused_full_total",
     ),
+    Statistic(
+        "stats.msg.dropped",
+        "* asynchronous sends on this node that failed after their call had returned, without a callback",
+        "msg_dropped_total",
+    ),
     Statistic("stats.msg.read", "* messages read by clients on this node", "msg_read_total"),
     Statistic("stats.msg.waiting_readers", "* client calls waiting for a message", "msg_waiting_readers"),
     Statistic(

@@ -213,6 +213,7 @@ class Msg(Service):
             "oldest_s": self._oldest(),
             "sent": calls.sent,
             "full": calls.results.full,
+            "dropped": calls.results.dropped,
             "read": calls.reading.read + workers.delivered,
             "waiting_readers": calls.reading.waiting
             + sum(session.wants for session in workers.sessions.values()),

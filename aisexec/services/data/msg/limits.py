@@ -34,6 +34,11 @@ MSG_OVERTAKEN_MAX: Final = 32
 MSG_OVERTAKEN_BYTES_MAX: Final = 256 * 1024
 """A read waits for its client's asynchronous sends if more than this many, or these bytes, are in flight."""
 
+MSG_ASYNC_SENDERS: Final = 16
+"""A send without a notification waits for its delivery unless its queue has room for this many clients, each
+with as much in flight as its own.
+"""
+
 MSG_STREAM_SHARE: Final = 1 / 128
 """The token waits for a stream of sends to another client's queue until this share of the area is used."""
 

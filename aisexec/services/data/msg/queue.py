@@ -73,10 +73,6 @@ class Area:
             self.messages, self.absent = MessageList(complete), 0
             self.lost += placeholders
 
-    def fits(self, size: int, limit: int) -> bool:
-        """Return whether a message of `size` bytes fits, given a maximum of `limit` messages."""
-        return self.size > 0 and self.used + size <= self.size and len(self.messages) < limit
-
 
 class Opener(NamedTuple):
     """The client that has a queue open. `key` identifies its Open operation."""
@@ -206,6 +202,14 @@ class Queue:
         area.messages[position - area.first] = item
         if self.durable:
             area.replaced.add(position)
+
+    def fits(self, priority: int, size: int, limit: int) -> bool:
+        """Return whether `size` more bytes fit at a priority, and it has fewer than `limit` messages."""
+        area = self.areas[priority]
+        if self.flags & WORK_QUEUE:
+            delayed = self.areas[DELAYED]
+            size, limit = size + delayed.used, limit - len(delayed.messages)
+        return area.size > 0 and area.used + size <= area.size and len(area.messages) < limit
 
     def take(self, upto: Iterable[int]) -> list[bytes]:
         """Remove and return the messages before the position given for each priority."""

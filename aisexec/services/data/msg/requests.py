@@ -14,6 +14,7 @@ from aisexec.services.data.msg.codec import Function, pack_operation, pack_send
 from aisexec.services.data.msg.connection import Connection, Opened
 from aisexec.services.data.msg.held_requests import HeldRequests
 from aisexec.services.data.msg.limits import (
+    MSG_ASYNC_SENDERS,
     MSG_CALLS_MAX,
     MSG_IN_FLIGHT_MAX,
     MSG_OVERTAKEN_BYTES_MAX,
@@ -437,21 +438,23 @@ class Requests:
         error = self._check_send(flags, priority, size, destination if length <= NAME_MAX else b"")
         if error is CsError.OK and request == MsgRequest.SEND_RECEIVE:
             error = self._check_request(conn, destination)
-        elif error is CsError.OK and request == MsgRequest.SEND_ASYNC and not flags:
-            error = self._check_silent_send(conn, destination, priority, size)
         if error is not CsError.OK:
             self._answer(conn, request, error)
             return
+        is_silent = request == MsgRequest.SEND_ASYNC and not flags
+        if is_silent and not self._has_ample_room(conn, destination, priority, size):
+            request = MsgRequest.SEND  # no callback would report an error, so the answer must
+            self.reading.send_removals()  # the messages that local clients have read must not take its room
         number, sender_id = invocation, 0
         if request == MsgRequest.SEND_RECEIVE:
             number = sender_id = self.reply_waits.begin(conn.client, timeout)
             ticket = received(request, CsError.OK, ticket=sender_id)
             self._context.respond(conn.client.id, ticket)
         elif request == MsgRequest.SEND_ASYNC:
-            self._begin_async_send(conn, destination, priority, size, is_silent=not flags)
+            self._begin_async_send(conn, destination, priority, size, is_silent=is_silent)
             self._answer(conn, request, CsError.OK)
         self.sent += 1
-        pending = Pending(conn, request, number, not flags)
+        pending = Pending(conn, request, number, is_silent, destination)
         self._submit_message(pending, Function.SEND, room, sender_id, about, tail, destination)
 
     def _begin_async_send(
@@ -459,8 +462,8 @@ class Requests:
     ) -> None:
         """Count a send as in flight, and have the token wait for the next one unless a reader falls behind.
 
-        A full queue drops such a message, perhaps silently. So a stream runs faster only while it takes next
-        to nothing of the room that a reader has for its own delays.
+        A full queue refuses messages. So a stream runs faster only while it takes next to nothing of the room
+        that a reader has for its own delays.
         """
         queue = None if destination in self._table.groups else self._table.names.get(destination)
         area = queue.areas[priority] if queue is not None and is_silent else None
@@ -519,18 +522,11 @@ class Requests:
         is_busy = len(self._pending) >= MSG_IN_FLIGHT_MAX or self._outbox.full
         return CsError.TRY_AGAIN if is_busy else CsError.OK
 
-    def _check_silent_send(self, conn: Connection, destination: bytes, priority: int, size: int) -> CsError:
-        """Return the error that a send will certainly get, or OK.
-
-        This is checked in advance for asynchronous sends without a delivery notification, which report no
-        later error.
-        """
-        if self._may_merge:
-            return CsError.OK
-        error = self._table.certain_error(destination, priority, size)
-        if error is CsError.NOT_EXIST and any(one.name == destination for one in conn.opens.values()):
-            return CsError.OK  # the client's open of this queue is still in flight
-        return error
+    def _has_ample_room(self, conn: Connection, destination: bytes, priority: int, size: int) -> bool:
+        """Return whether a client's sends in flight and this one fit MSG_ASYNC_SENDERS times."""
+        count = MSG_ASYNC_SENDERS * (conn.in_flight + 1)
+        longest = max(conn.longest, size) if conn.in_flight else size
+        return self._table.has_room(destination, priority, count * longest, self.limits.messages - count + 1)
 
     @property
     def _may_merge(self) -> bool:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Mapping
+from math import inf
+from typing import Final
 
 from aisexec.services.base.client_waits import ClientWaits
 from aisexec.services.base.serials import Key
@@ -11,6 +13,7 @@ from aisexec.services.data.msg.connection import Connection
 from aisexec.services.data.msg.reading import Reading
 from aisexec.services.data.msg.request_reply import ReplyWaits
 from aisexec.services.data.msg.table import Table
+from aisexec.totem.types import LOG_WARNING
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import pack_response
 from aisexec_ipc.layouts.msg import (
@@ -27,6 +30,9 @@ from aisexec_ipc.layouts.msg import (
     MsgRequest,
 )
 from aisexec_ipc.structure import NamedTuple
+
+LOG_INTERVAL: Final = 60.0
+"""The shortest time in seconds between two log lines about dropped messages."""
 
 _ASYNC = frozenset({MsgRequest.QUEUE_OPEN_ASYNC, MsgRequest.SEND_ASYNC, MsgRequest.REPLY_ASYNC})
 _OPENING = frozenset({MsgRequest.QUEUE_OPEN, MsgRequest.QUEUE_OPEN_ASYNC})
@@ -47,6 +53,8 @@ class Pending(NamedTuple):
     """
     silent: bool = False
     """True if the client did not ask for a delivery notification."""
+    destination: bytes = b""
+    """The queue or group of a send."""
 
     @property
     def is_change(self) -> bool:
@@ -88,6 +96,9 @@ class Results:
         """
         self.full = 0
         """Counts the sends that failed with QUEUE_FULL."""
+        self.dropped = 0
+        """Counts the sends that were answered with OK and then failed, without a notification."""
+        self._drop_logged_at = -inf
         self.late = 0
         """Counts the replies that arrived after their caller had stopped waiting."""
 
@@ -143,6 +154,8 @@ class Results:
 
     def _report(self, serial: int, pending: Pending, error: CsError, number: int) -> None:
         conn, request = pending.conn, pending.request
+        if error is not CsError.OK and pending.silent and request == MsgRequest.SEND_ASYNC:
+            self._note_drop(pending, error)
         if conn.client.id not in self._connections:
             return
         if request in _OPENING:
@@ -162,6 +175,18 @@ class Results:
                 conn.stream = None  # it would keep the messages of a deleted queue
             while conn.deferred and not conn.in_flight:
                 conn.deferred.popleft()()
+
+    def _note_drop(self, pending: Pending, error: CsError) -> None:
+        self.dropped += 1
+        if self._context.now >= self._drop_logged_at + LOG_INTERVAL:
+            self._drop_logged_at = self._context.now
+            self._context.log(
+                LOG_WARNING,
+                f"An asynchronous send of process {pending.conn.client.pid} to"
+                f" {pending.destination.decode(errors='replace')!r} failed with {error.name} after its call"
+                " had returned. stats.msg.dropped counts such messages."
+                " To learn of each failure, pass SA_MSG_MESSAGE_DELIVERED_ACK or use saMsgMessageSend",
+            )
 
     def _report_request(self, sender_id: int, error: CsError) -> None:
         """End the wait for a reply if its request has failed."""

@@ -17,13 +17,11 @@ from aisexec.services.data.msg.limits import (
     MSG_QUEUES_MAX,
     MSG_UNLINKED_MAX,
 )
-from aisexec.services.data.msg.queue import DELAYED, WORK_QUEUE, Opener, Queue
+from aisexec.services.data.msg.queue import Opener, Queue
 from aisexec.services.data.msg.refusals import Refusals
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgChange, MsgOpenFlag, MsgPolicy, MsgThresholds
 from aisexec_ipc.structure import NamedTuple
-
-NO_LIMIT = 2**32
 
 
 class Change(NamedTuple):
@@ -218,8 +216,6 @@ class Table:
 
         `key` identifies the Send operation; `limit` is the maximum number of messages in an area.
         """
-        if not self.synchronised:
-            limit = NO_LIMIT
         group = self.groups.get(name)
         if group is None:
             queue = self.names.get(name)
@@ -251,26 +247,14 @@ class Table:
         """Record that a message was refused, because another node may have accepted it as the ring broke."""
         self.refused.add(key)
 
-    def certain_error(self, name: bytes, priority: int, size: int) -> CsError:
-        """Return the error that a send would get even if all queues were empty, or OK.
-
-        `name` is the destination queue or group; `priority` and `size` describe the message.
-        """
-        group, queue = self.groups.get(name), self.names.get(name)
-        if group is None and queue is None:
-            return CsError.NOT_EXIST
-        queues = [queue] if group is None else group.queues
-        if not queues:
-            return CsError.QUEUE_NOT_AVAILABLE
-        fits = any(member is not None and member.areas[priority].size >= max(size, 1) for member in queues)
-        return CsError.OK if fits else CsError.QUEUE_FULL
+    def has_room(self, name: bytes, priority: int, size: int, limit: int) -> bool:
+        """Return whether the queue `name`, or any queue of that group, has room: see `Queue.fits`."""
+        if (group := self.groups.get(name)) is not None:
+            return any(queue.fits(priority, size, limit) for _, queue in group.members.values())
+        return name in self.names and self.names[name].fits(priority, size, limit)
 
     def _fits(self, queue: Queue, priority: int, size: int, limit: int) -> bool:
-        area = queue.areas[priority]
-        if queue.flags & WORK_QUEUE:
-            delayed = queue.areas[DELAYED]
-            size, limit = size + delayed.used, limit - len(delayed.messages)
-        return area.fits(size, limit) if self.synchronised else area.size > 0
+        return queue.fits(priority, size, limit) if self.synchronised else queue.areas[priority].size > 0
 
     def add(self, queue: Queue, key: Key, priority: int, item: bytes, size: int) -> None:
         """Append a message to the area of its priority."""

@@ -180,7 +180,7 @@ def test_both_clients_learn_that_a_reply_is_too_long(ring: Ring) -> None:
     assert ring.agree()
 
 
-def test_async_send_without_notification_fails_at_once_if_it_cannot_succeed(ring: Ring) -> None:
+def test_async_send_without_notification_reports_that_it_cannot_succeed(ring: Ring) -> None:
     one, two = (FakeClient(node) for node in ring.nodes[:2])
     call = MsgRequest.SEND_ASYNC
     one.open()
@@ -190,6 +190,7 @@ def test_async_send_without_notification_fails_at_once_if_it_cannot_succeed(ring
     assert two.put(bytes(1001), call=call) == two.put(b"", priority=3, call=call) == CsError.QUEUE_FULL
     two.send(send_request(b"b", call=call))
     two.send(send_request(b"b", b"nobody", call=call))
+    ring.run()
     assert [RESPONSE_HEADER.unpack(answer).error for answer in two.answers()] == [OK, CsError.NOT_EXIST]
     unrelated = reply_request(12345, b"so", call=MsgRequest.REPLY_ASYNC)
     assert two.error(unrelated) == CsError.NOT_EXIST

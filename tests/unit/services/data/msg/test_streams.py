@@ -6,8 +6,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from aisexec.services.data.msg.limits import MSG_OVERTAKEN_MAX
+from aisexec.services.data.msg.limits import MSG_ASYNC_SENDERS, MSG_OVERTAKEN_MAX
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import MsgRequest
 from tests.unit.services.data.msg.support import (
     FakeClient,
@@ -56,6 +57,77 @@ def test_token_waits_for_a_sender_until_it_outruns_another_reader(
     for _ in range(50):
         send_async(client, bytes(AREA // 1000))
     assert (expect.call_count, pace.call_count) == (waits, 50 - waits)
+
+
+# Sends without a notification, and the room of their queue.
+
+
+def send_until_one_waits(client: FakeClient, data: bytes, name: bytes = b"q") -> int:
+    """Return the number of sends that are answered before their delivery."""
+    client.answers()
+    for count in range(AREA):
+        client.send(send_request(data, name, call=MsgRequest.SEND_ASYNC))
+        if not client.answers():
+            return count
+    raise AssertionError("no send has waited")
+
+
+def errors(client: FakeClient) -> list[int]:
+    return [RESPONSE_HEADER.unpack(answer).error for answer in client.answers()]
+
+
+@pytest.mark.parametrize(("used", "in_flight"), [(0, 12), (200, 10), (520, 6), (920, 1), (921, 0)])
+def test_send_waits_only_beyond_a_sixteenth_of_the_free_room(ring, reader, used, in_flight):
+    sender = FakeClient(ring.nodes[1])
+    assert sender.put(bytes(used)) == OK
+    assert send_until_one_waits(sender, bytes(5)) == in_flight
+    ring.run()
+    assert errors(sender) == [OK]
+
+
+def test_limit_on_the_number_of_messages_counts_as_room(ring, reader):
+    calls = reader.node.msg.calls
+    calls.limits = calls.limits._replace(messages=48)
+    assert send_until_one_waits(reader, b"") == 3
+    ring.run()
+    assert send_until_one_waits(reader, b"") == 2
+
+
+def test_group_has_the_room_of_its_emptiest_queue(ring, reader):
+    assert [reader.open(2, b"other"), reader.group(), reader.insert(b"q")] == [OK] * 3
+    assert reader.insert(b"other") == reader.put(bytes(AREA)) == OK
+    assert send_until_one_waits(reader, bytes(5), b"g") == 12
+
+
+def test_sends_during_a_membership_change_keep_to_the_room(ring, reader):
+    Ring(*ring.nodes, synchronise=False)
+    assert send_until_one_waits(reader, bytes(5)) == 12
+
+
+@pytest.mark.parametrize("count", [1, MSG_ASYNC_SENDERS // 2])
+def test_each_send_to_a_filling_queue_arrives_or_is_refused(ring, reader, count):
+    senders, accepted, results = [FakeClient(ring.nodes[number % 3]) for number in range(count)], 0, [OK]
+    while OK in results:
+        accepted += sum(send_until_one_waits(sender, bytes(2)) for sender in senders)
+        ring.run()
+        results = [error for sender in senders for error in errors(sender)]
+        accepted += results.count(OK)
+    assert results == [CsError.QUEUE_FULL] * count
+    assert accepted == len(reader.node.waiting()) == AREA // 2
+
+
+def test_overrun_by_many_senders_is_counted_and_logged_once_a_minute(ring, reader, monkeypatch):
+    node = ring.nodes[1]
+    monkeypatch.setattr(node.context, "log", log := Mock())
+    for rounds, (pause, lines) in enumerate([(0, 1), (59, 1), (2, 2)], 1):
+        ring.pass_time(pause)
+        assert reader.about(MsgRequest.PURGE) == OK
+        senders = [FakeClient(node) for _ in range(25)]
+        for sender in senders:
+            send_async(sender, bytes(AREA // 20))
+        senders[-1].exit()
+        assert node.msg.counters()["dropped"] == 5 * rounds
+        assert sum("to 'q' failed with QUEUE_FULL" in call.args[1] for call in log.call_args_list) == lines
 
 
 # Reads that overtake.
@@ -111,7 +183,11 @@ def test_window_that_fits_the_queue_loses_nothing(
         calls.limits, window = calls.limits._replace(messages=20), min(window, 16)
     sent, got = [(b"%03d" % number).ljust(size) for number in range(100)], []
     for number, data in enumerate(sent, 1):
-        send_async(reader, data)
+        reader.send(send_request(data, call=MsgRequest.SEND_ASYNC))
+        if not (results := errors(reader)):
+            ring.run()
+            results = errors(reader)
+        assert results == [OK]
         if number >= window:
             if not (answers := read_at_once(reader)):
                 ring.run()
