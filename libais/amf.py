@@ -52,6 +52,7 @@ from aisexec_ipc.waiting import Waiter
 from libais._common.background import start_plain_thread
 from libais._common.closing import Closing
 from libais._common.finalizers import postponable_ending
+from libais._common.functions import BLOCKING, check_function, check_result
 from libais._common.handle import ServiceHandle
 from libais._common.sa_types import NANOSECONDS, decode, packed_name
 from libais._common.threads import to_completion
@@ -233,6 +234,7 @@ class Component(Closing):
     ) -> None:
         self.name = name if name is not None else os.environ.get(NAME_VARIABLE, "")
         """The component's name, or "" if the program runs standalone."""
+        check_function("is_well", is_well, BLOCKING)
         self._is_well = is_well
         self._orders: deque[Order | BaseException] = deque()
         """What the program has yet to carry out.  An order stays here until its role is in `_roles`."""
@@ -319,17 +321,18 @@ class Component(Closing):
 
         `work` must return when `role.changed` is set.  Only then can another program become active for that
         instance.  If `work` raises an exception, all roles end, and this call raises it.
-        Raises the errors of `roles`.
+        Raises the errors of `roles`, and TypeError if `work` is or returns a generator or coroutine.
         """
+        check_function("serve", work, "`aroles`")
 
         def run(role: Role) -> None:
             try:
-                work(role)
+                check_result("serve", work(role), "`aroles`")
             except BaseException as error:
                 self._enqueue(error)
 
         if self._handle is None:
-            work(next(self.roles()))
+            check_result("serve", work(next(self.roles())), "`aroles`")
             return
         self._has_threads = True
         try:
@@ -370,7 +373,8 @@ class Component(Closing):
         try:
             for order in handle.events():
                 if order.kind is AmfNotice.HEALTHCHECK:
-                    if self._is_well():
+                    check_result("is_well", is_well := self._is_well(), BLOCKING)
+                    if is_well:
                         handle.respond(order)
                 elif self._is_carried_out(order):
                     _confirm(handle, order)  # the loop may be busy with another instance

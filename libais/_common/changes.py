@@ -61,17 +61,22 @@ class _Change:
 
     def before_retry(self) -> None:
         for holding in self._locks:
-            for lock in holding.locks:
-                if not lock._released:
-                    if lock._handle._poll_losses():
-                        with Override(send_check.current, None):  # this sends a request itself
-                            lock._is_lost()
-                    break  # the others have the same handle and lease
-            if holding.has_lost:
+            if has_lost_by_now(holding):
                 raise _Stopped
 
     def end(self) -> None:
         self._locks = ()  # a copy of the call's context may outlive the call
+
+
+def has_lost_by_now(holding: Holding) -> bool:
+    """Return `has_lost` after reading the daemon's notices.  It waits while the lease is in doubt."""
+    for lock in holding.locks:
+        if not lock._released:
+            if lock._handle._poll_losses():
+                with Override(send_check.current, None):  # this sends a request itself
+                    lock._is_lost()
+            break  # the others have the same handle and lease
+    return holding.has_lost
 
 
 def _error(what: str, locks: tuple[Holding, ...]) -> CsException:

@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, overload
 from libais import clm, lck, quorum
 from libais._common.closing import Closing
 from libais._common.finalizers import postponable_ending
+from libais._common.functions import check_function, check_result
 from libais._common.owners import current_owner
 from libais._common.sa_types import Name
 from libais.connection.base import Acquiring, Opening
@@ -80,6 +81,8 @@ def connect(
     Raises ConnectionError if no daemon runs, and PermissionError if the user may not connect.
     It also closes the connections that the program has dropped, unless they hold something.
     """
+    if on_lost is not None:
+        check_function("on_lost", on_lost, "libais.aconnect()")
     close_unused_sessions()
     session = Session(timeout, on_lost, lazy)
     try:
@@ -136,12 +139,15 @@ def _current_loop() -> Callable[[], asyncio.AbstractEventLoop | None]:
 def _in_loop(
     find_loop: Callable[[], asyncio.AbstractEventLoop | None], on_lost: Callable[[Loss], object]
 ) -> Callable[[Loss], None]:
+    check_function("on_lost", on_lost)
     tasks: set[asyncio.Task[Any]] = set()  # the loop refers to tasks only weakly
 
     def run(loss: Loss) -> None:
         if isinstance(result := on_lost(loss), Coroutine):
             tasks.add(task := asyncio.create_task(result))
             task.add_done_callback(tasks.discard)
+        else:
+            check_result(f"on_lost for {loss}", result)
 
     def report(loss: Loss) -> None:
         if (loop := find_loop()) is not None:
@@ -249,7 +255,8 @@ class Connection(Closing):
         """Call `function(leadership)` whenever this program leads.  Return its result if it still leads then.
 
         The program becomes a candidate again after a loss, a TimeoutError, a ConnectionError or an
-        OutcomeUnknownError, also in an exception group.  Other errors reach the caller.
+        OutcomeUnknownError, also in an exception group.  Other errors are logged and raised.
+        A function that is or returns a generator or coroutine raises TypeError.
         value: see `leader`.
         stop: an event that ends the wait for the leadership, so that this returns None.  It also makes
         `leadership.held` false, but the program leads until the function has returned.

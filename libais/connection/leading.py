@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import contextlib
-import inspect
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Final, Protocol, TypeVar
 
 from aisexec_ipc import deadline
+from libais._common.functions import check_function, check_result
 from libais._common.held_locks import held_locks, locks_in
 from libais._common.timeouts import end_of
 from libais.connection.base import Opening
 from libais.connection.locks import Leadership
 from libais.connection.session import Session, log
-from libais.errors import LockLostError
+from libais.errors import BadHandleError, LockLostError
 
 PAUSE: Final = 0.5
 """The seconds before the next candidacy.  A function that fails at once would otherwise spin."""
+
+_ASYNC_FORM: Final = "the lead() of libais.aconnect()"
 
 T = TypeVar("T")
 
@@ -32,42 +34,48 @@ class Candidate:
 
     def __init__(self, session: Session, name: str, stop: Stop | None) -> None:
         self._signal = session.lock_losses
+        self._session = session
         self._name = name
+        self._what = f"leading {name!r}"
         self._is_stopped: Callable[[], bool] = (lambda: False) if stop is None else stop.is_set
         self._outer_locks = tuple(locks_in(held_locks.of_caller()))
 
     def run(self, elect: Callable[[], Leadership], function: Callable[[Leadership], T]) -> T | None:
         """Call `function` whenever `elect` has returned."""
-        if inspect.iscoroutinefunction(function):
-            raise TypeError("lead() cannot await a coroutine function: use the lead() of libais.aconnect()")
-        while not self._is_stopped():
-            with self._surviving(), contextlib.ExitStack() as stack:
-                with self._until_stopped():
-                    leadership = stack.enter_context(elect())
-                if not self._is_stopped():
-                    leadership._is_stopped = self._is_stopped
-                    result = function(leadership)
-                    if _has_lasted(leadership):
-                        return result
-            self._signal.wait(self._is_stopped, end_of(PAUSE))
+        with logging_failure(self._session, self._what):
+            check_function(self._what, function, _ASYNC_FORM)
+            while not self._is_stopped():
+                with self._surviving(), contextlib.ExitStack() as stack:
+                    with self._until_stopped():
+                        leadership = stack.enter_context(elect())
+                    if not self._is_stopped():
+                        leadership._is_stopped = self._is_stopped
+                        result = function(leadership)
+                        check_result(self._what, result, _ASYNC_FORM)
+                        if _has_lasted(leadership):
+                            return result
+                self._signal.wait(self._is_stopped, end_of(PAUSE))
         return None
 
     async def arun(
         self, elect: Callable[[], Opening[Leadership]], function: Callable[[Leadership], Awaitable[T]]
     ) -> T | None:
         """The asyncio form of `run`."""
-        while not self._is_stopped():
-            with self._surviving():
-                async with contextlib.AsyncExitStack() as stack:
-                    with self._until_stopped():
-                        leadership = await stack.enter_async_context(elect())
-                    if not self._is_stopped():
-                        leadership._is_stopped = self._is_stopped
-                        result = await function(leadership)
-                        await leadership.await_lost(0)  # `lost` would block while the lease is in doubt
-                        if _has_lasted(leadership):
-                            return result
-            await self._signal.await_(self._is_stopped, end_of(PAUSE))
+        with logging_failure(self._session, self._what):
+            check_function(self._what, function)
+            while not self._is_stopped():
+                with self._surviving():
+                    async with contextlib.AsyncExitStack() as stack:
+                        with self._until_stopped():
+                            leadership = await stack.enter_async_context(elect())
+                        if not self._is_stopped():
+                            leadership._is_stopped = self._is_stopped
+                            result = await function(leadership)
+                            check_result(self._what, result)
+                            await leadership.await_lost(0)  # `lost` would block while the lease is in doubt
+                            if _has_lasted(leadership):
+                                return result
+                await self._signal.await_(self._is_stopped, end_of(PAUSE))
         return None
 
     def _until_stopped(self) -> deadline.Deadline:
@@ -88,6 +96,17 @@ class Candidate:
             if not _is_outage(error) or any(lock._lost and not lock.released for lock in self._outer_locks):
                 raise
             log.warning("the leader for %r has stepped down: %r", self._name, error)
+
+
+@contextlib.contextmanager
+def logging_failure(session: Session, what: str) -> Iterator[None]:
+    """Log the error that ends a loop.  The loop may be a task or future whose result no caller ever reads."""
+    try:
+        yield
+    except Exception as error:
+        if not (session.closed and isinstance(error, BadHandleError)):  # the program has ended the loop
+            log.error("%s has ended with %r", what, error, exc_info=not isinstance(error, LockLostError))
+        raise
 
 
 def _has_lasted(leadership: Leadership) -> bool:

@@ -296,7 +296,8 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
         threads: the number of jobs that run at once, whatever `prefetch` is.  The caller's thread is one.
         stop: a `threading.Event`.  No job begins once it is set, and the running ones finish.
         The handler's exceptions are logged.  The call continues through restarts of the daemon and losses of
-        quorum.  It raises LockLostError only for a lock that its caller held before the call.
+        quorum.  If a lock or leadership that its caller held is lost, no job begins, and it raises
+        LockLostError.  A handler that is or returns a generator or coroutine raises TypeError.
         """
         Server(self, handler, threads, stop).run()
 

@@ -13,17 +13,22 @@ from typing import TYPE_CHECKING, Final
 
 from aisexec_ipc.layouts.msg_work import PREFETCH_MAX
 from libais import msg
+from libais._common.changes import has_lost_by_now
+from libais._common.functions import check_function, refusal_of
 from libais._common.held_locks import held_locks
+from libais._common.sa_types import decode
 from libais._common.threads import in_thread, to_completion
-from libais.connection.leading import Stop
+from libais.connection.leading import Stop, logging_failure
 from libais.connection.session import log
-from libais.errors import FORKED, CsException, LockLostError, NoQuorumError
+from libais.errors import FORKED, CsException, LockLostError, NoQuorumError, with_builtin
 
 if TYPE_CHECKING:
     from libais.connection.queues import Job, Queue
 
 STOP_POLL: Final = 1.0
 """The seconds for which a worker waits for a job before it looks at `stop` again."""
+
+_ASYNC_FORM: Final = "`await queue.aserve(handler)`"
 
 
 class Server:
@@ -32,11 +37,10 @@ class Server:
     def __init__(
         self, queue: Queue, handler: Callable[[Job], object], threads: int, stop: Stop | None
     ) -> None:
-        if not callable(handler):
-            raise TypeError(f"serving {queue._what}: the handler must be a function that takes a job")
         if not isinstance(threads, int) or not 0 < threads <= PREFETCH_MAX:
             raise ValueError(f"serving {queue._what}: threads must be between 1 and {PREFETCH_MAX}")
         self._queue = queue
+        self._what = f"serving {queue._what}"
         self._handler = handler
         self._threads = threads
         self._stop = stop
@@ -50,53 +54,74 @@ class Server:
         self._link = queue._link_for(threads)
 
     def _is_over(self) -> bool:
+        if self._queue.closed:
+            return True
+        if error := self._lost_lock():
+            self._fail(error)
         is_stopped = self._stop is not None and self._stop.is_set()
-        return is_stopped or self._failure is not None or self._queue.closed or self._is_cancelled()
+        return is_stopped or self._failure is not None or self._is_cancelled()
+
+    def _lost_lock(self) -> CsException | None:
+        """Return an error if the caller has lost a lock, because its next holder may be serving now."""
+        for holding in filter(has_lost_by_now, self._callers_locks):
+            is_own = holding.group is not None
+            for lock in holding.locks:
+                # An owner that has released its lost lock has dealt with the loss, but its tasks have not.
+                if lock._lost and not (is_own and lock.released):
+                    lock._is_loss_reported |= is_own
+                    advice = f"lock {decode(lock.name)!r} is lost: release it, and acquire it again"
+                    return with_builtin(LockLostError(self._what, advice=advice))
+        return None
 
     def run(self) -> None:
         work = functools.partial(self._work, threading.Lock())
         others = []
-        with contextlib.closing(self._link):
-            with self._ending_all():
-                for _ in range(self._threads - 1):
-                    others.append(in_thread(functools.partial(contextvars.copy_context().run, work)))
-                work()
-            for other in others:
-                other.result()
-        if self._failure is not None:
-            raise self._failure
+        with logging_failure(self._link.session, self._what):
+            with contextlib.closing(self._link):
+                check_function(self._what, self._handler, _ASYNC_FORM)
+                with self._ending_all():
+                    for _ in range(self._threads - 1):
+                        others.append(in_thread(functools.partial(contextvars.copy_context().run, work)))
+                    work()
+                for other in others:
+                    other.result()
+            if self._failure is not None:
+                raise self._failure
 
     async def arun(self) -> None:
         if caller := asyncio.current_task():
             earlier = caller.cancelling()
             self._is_cancelled = lambda: caller.cancelling() > earlier
         turn = asyncio.Lock()
-        try:
-            await asyncio.gather(*(self._awork(turn) for _ in range(self._threads)), return_exceptions=True)
-        finally:
-            await to_completion(self._link.close)
-        if self._failure is not None:
-            raise self._failure
+        with logging_failure(self._link.session, self._what):
+            try:
+                check_function(self._what, self._handler)
+                workers = [self._awork(turn) for _ in range(self._threads)]
+                await asyncio.gather(*workers, return_exceptions=True)
+            finally:
+                await to_completion(self._link.close)
+            if self._failure is not None:
+                raise self._failure
 
     def _work(self, turn: threading.Lock) -> None:
         with self._ending_all():
             while not self._is_over():
-                job = result = None  # a job that could not be settled returns once it is dropped
+                job = None  # a job that could not be settled returns once it is dropped
                 with turn, self._fetching():
                     job = None if self._is_over() else self._queue._get(self._link, STOP_POLL)
                 if job is not None and self._is_over():
                     job._job._queue._give_back([job._job])
                 elif job is not None:
                     with self._logging(job), job:
-                        if inspect.iscoroutine(result := self._handler(job)):
-                            result.close()
-                            self._refuse_coroutine(job)
+                        if self._refuses(job, self._handler(job), _ASYNC_FORM):
+                            job._job._queue._give_back([job._job])
 
-    def _refuse_coroutine(self, job: Job) -> None:
-        """Return a job uncounted whose handler has not run, and end the call."""
-        self._failure = TypeError("serve cannot await its handler: use `await queue.aserve(handler)`")
-        job._end_block()
-        job._job._queue._give_back([job._job])
+    def _refuses(self, job: Job, result: object, async_form: str | None = None) -> bool:
+        """End the call if a handler's result shows that it has not run.  Return True to give its job back."""
+        error = refusal_of(self._what, result, async_form)
+        if error is not None:
+            self._fail(error)
+        return error is not None and job._end_block()
 
     async def _awork(self, turn: asyncio.Lock) -> None:
         with self._ending_all():
@@ -111,7 +136,13 @@ class Server:
                     with self._logging(job):
                         async with job:
                             if inspect.isawaitable(result := self._handler(job)):
-                                await result
+                                result = await result
+                            if self._refuses(job, result):
+                                await job._job._queue._agive_back([job._job])
+
+    def _fail(self, error: BaseException) -> None:
+        if self._failure is None:
+            self._failure = error
 
     @contextlib.contextmanager
     def _ending_all(self) -> Iterator[None]:
@@ -120,7 +151,7 @@ class Server:
         except GeneratorExit:
             raise
         except BaseException as error:
-            self._failure = self._failure or error
+            self._fail(error)
 
     @contextlib.contextmanager
     def _fetching(self) -> Iterator[None]:
@@ -140,15 +171,12 @@ class Server:
 
     @contextlib.contextmanager
     def _logging(self, job: Job) -> Iterator[None]:
-        """Survive the failure of a job, unless every further job would fail, too."""
+        """Survive the failure of a job."""
         try:
             yield
         except (msg.JobLostError, NoQuorumError) as error:  # a traceback would not help
             log.warning("%s", error)
         except (Exception, asyncio.CancelledError) as error:
-            may_lack_lock = isinstance(error, LockLostError | ExceptionGroup)
-            if may_lack_lock and any(locks.has_lost for locks in self._callers_locks):
-                raise
             if isinstance(error, asyncio.CancelledError) and self._is_cancelled():
                 raise
             log.exception("delivery %d of a job of %s has failed", job.deliveries, self._queue._what)

@@ -28,6 +28,7 @@ from libais._common.background import is_thread_harmful, start_thread, stop_copi
 from libais._common.call_thread import CallThread, CallTimedOutError, Part
 from libais._common.finalizers import postponable_ending, postponed
 from libais._common.finalizing import close_without_waiting, finalizing, wait_for_disconnects
+from libais._common.functions import check_result
 from libais._common.handle import ServiceHandle
 from libais._common.held_locks import entered, recorded
 from libais._common.node_probe import NodeState, node_probe
@@ -606,7 +607,7 @@ class Session:
         try:
             # The callback, and any task that it starts, is no part of the change that has noticed the loss.
             with Override(send_check.current, None), Override(recorded, ()), Override(entered, ()):
-                self._on_lost(loss)
+                check_result("on_lost", self._on_lost(loss), "libais.aconnect()")
         except Exception:
             log.exception("on_lost failed for: %s", loss)
 

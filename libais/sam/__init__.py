@@ -31,6 +31,7 @@ from aisexec_ipc.waiting import original
 from libais._common.background import start_plain_thread
 from libais._common.buffers import as_bytes
 from libais._common.finalizers import postponable_ending
+from libais._common.functions import BLOCKING, check_function
 from libais.errors import BadHandleError, CsException, InvalidParamError, LibraryError
 from libais.limits import SAM_DATA_MAX
 from libais.sam._executive import Keys, Quorum, State
@@ -215,6 +216,8 @@ class Handle:
             raise InvalidParamError("sam_hc_callback_register: the interval is 0")
         if callback is None and self._health.callback is None:
             raise InvalidParamError("sam_hc_callback_register: no callback is registered")
+        if callback is not None:
+            check_function("sam_hc_callback_register", callback, BLOCKING)
         self._health.callback = callback
 
     def mark_failed(self) -> None:

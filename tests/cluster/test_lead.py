@@ -1,6 +1,7 @@
 """`Connection.lead` keeps a program a candidate through losses and outages, with threads and with asyncio."""
 
 import asyncio
+import contextlib
 import itertools
 import threading
 import time
@@ -17,6 +18,7 @@ from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.released import released
 from tests.harness.shared.cluster.lck import PROVIDER, take_away, wait_for, waits
+from tests.harness.shared.lazy_functions import AWAITED, LAZY
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -79,13 +81,14 @@ def test_function_is_called_again_after_a_loss_or_an_outage_without_spinning(clu
 
 
 @pytest.mark.parametrize("error", [KeyError(), OSError(), ExceptionGroup("", [TimeoutError(), KeyError()])])
-def test_other_errors_reach_the_caller(cluster, lead, error):
+def test_other_errors_are_logged_and_reach_the_caller(cluster, lead, error, caplog):
     def fail(_):
         raise error
 
     with pytest.raises(type(error)) as caught:
         lead(cluster, fail)
     assert caught.value is error
+    assert [record.exc_info[1] for record in caplog.records if "'chief'" in record.message] == [error]
     cluster.lock("chief", TIMEOUT).release()
 
 
@@ -141,9 +144,13 @@ def test_closing_the_connection_ends_the_loop(cluster, lead):
         lead(cluster, lambda _: cluster.close() or cluster.kv.put("key", "value"))
 
 
-def test_blocking_form_refuses_a_coroutine_function(cluster):
-    with pytest.raises(TypeError, match="aconnect"):
-        cluster.lead("chief", asyncio.sleep)
+@pytest.mark.parametrize("kind", LAZY | AWAITED)
+def test_function_that_would_not_run_is_refused(cluster, kind):
+    with pytest.raises(TypeError, match="aconnect" if kind in AWAITED else "leading"):
+        cluster.lead("chief", (LAZY | AWAITED)[kind])
+    with pytest.raises(TypeError) if kind in LAZY else contextlib.nullcontext():
+        asyncio.run(libais.AsyncConnection(cluster).lead("chief", (LAZY | AWAITED)[kind]))
+    cluster.lock("chief", TIMEOUT).release()
 
 
 @pytest.mark.parametrize("daemon", ["current", variant("previous")])

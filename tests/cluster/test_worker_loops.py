@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import threading
 import time
@@ -13,6 +14,8 @@ import pytest
 import libais
 from aisexec_tools.testing import dev_node
 from libais import limits, msg
+from tests.harness.shared.cluster.lck import take_away
+from tests.harness.shared.lazy_functions import AWAITED, LAZY
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
@@ -232,12 +235,63 @@ def test_aserve_survives_a_cancelled_subtask_after_a_failed_task_group(open_queu
     assert jobs.counts() == EMPTY
 
 
-def test_serve_refuses_a_coroutine_and_keeps_its_job(open_queue):
+def serve(jobs, handler):
+    jobs.serve(handler, threads=2)
+
+
+def aserve(jobs, handler):
+    asyncio.run(jobs.aserve(handler, threads=2))
+
+
+@pytest.mark.parametrize(
+    ("run", "kind"),
+    [*((serve, kind) for kind in LAZY | AWAITED), *((aserve, kind) for kind in LAZY)],
+)
+def test_handler_that_would_not_run_is_refused_and_its_job_stays(open_queue, run, kind):
     jobs = open_queue(max_deliveries=1)
     jobs.put(b"job")
-    with pytest.raises(TypeError, match="aserve"):
-        jobs.serve(lambda job: asyncio.sleep(0))
+    with pytest.raises(TypeError, match="aserve" if kind in AWAITED else "serving"):
+        run(jobs, (LAZY | AWAITED)[kind])
     assert jobs.get(TIMEOUT).deliveries == 1
+
+
+@pytest.mark.parametrize("run", [serve, aserve])
+def test_no_job_begins_after_the_callers_lock_is_lost(cluster, open_queue, run, caplog):
+    def handle(job):
+        with one_at_a_time:
+            if not runs:
+                take_away("guard")
+            runs.append(job.data)
+
+    jobs, runs, one_at_a_time = open_queue(prefetch=10, max_deliveries=1), [], threading.Lock()
+    jobs.put_many([b"job"] * 10)
+    with cluster.lock("guard"), pytest.raises(libais.LockLostError, match="'guard'"):
+        run(jobs, handle)
+    assert len(runs) <= 2
+    assert jobs.counts() == msg.JobCounts(waiting=10 - len(runs), delayed=0, unacknowledged=0)
+    assert "has ended with LockLostError" in caplog.text
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_task_that_outlives_its_lock_continues_unless_it_was_lost(cluster, open_queue, is_lost):
+    async def main():
+        with cluster.lock("start") as lock:
+            serving = asyncio.create_task(jobs.aserve(lambda job: stop.set(), stop=stop))
+            await asyncio.sleep(0)
+            if is_lost:
+                take_away("start")
+                assert lock.wait_lost(TIMEOUT)
+        jobs.put(b"job")
+        await serving
+
+    jobs, stop = open_queue(), threading.Event()
+    with pytest.raises(libais.LockLostError) if is_lost else contextlib.nullcontext():
+        asyncio.run(main())
+    assert jobs.counts().waiting == is_lost
+
+
+def test_serve_needs_a_thread(open_queue):
+    jobs = open_queue()
     with pytest.raises(ValueError, match="threads"):
         jobs.serve(print, threads=0)
 
