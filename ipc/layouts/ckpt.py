@@ -20,7 +20,7 @@ the daemon cannot do this, the library splits the call into ordinary requests, e
 
 A string list is a 32-bit size for each string, followed by all the strings.  A daemon answers a request that
 it does not know with INVALID_PARAM.  The requests from FOLLOW on have that error for no other reason, except
-for UPLOAD_COMMIT and READ_PINNED.
+for UPLOAD_COMMIT, READ_PINNED and TAKE_SECTION.
 """
 
 from __future__ import annotations
@@ -101,6 +101,7 @@ class CkptRequest(IntEnum):
     IDENTIFY = 28
     DELETE_SECTIONS = 29
     FIRST_SECTION = 30
+    TAKE_SECTION = 31
 
 
 class CkptEvent(IntEnum):
@@ -262,9 +263,11 @@ class CkptSectionCreateResponse(NamedTuple):
 
 
 class CkptSectionRequest(NamedTuple):
-    """The SECTION_DELETE and EXPIRATION_TIME_SET requests, followed by the section id.
+    """The SECTION_DELETE, TAKE_SECTION and EXPIRATION_TIME_SET requests, followed by the section id.
 
-    SECTION_DELETE ignores `expiration_time`.
+    Only EXPIRATION_TIME_SET uses `expiration_time`.  TAKE_SECTION is a deletion that is answered with the
+    deleted data, in a CkptContentsResponse.  It replaces the connection's pinned sections.  Data that is too
+    long for the response stays pinned, and the daemon never drops that pin by itself.
     """
 
     id: WideI32
@@ -494,7 +497,7 @@ class CkptSectionsRequest(NamedTuple):
 
 
 class CkptContentsResponse(NamedTuple):
-    """The response to READ_SECTIONS and ITERATION_READ, followed by string lists of ids and of data.
+    """The response to READ_SECTIONS, ITERATION_READ and TAKE_SECTION, followed by lists of ids and data.
 
     It covers the first `examined` ids, and omits the missing sections.  If `ends_with_long` is 1, the last
     section is too long for a response, and its data is left empty.  NO_SECTIONS ends an iteration.
@@ -599,6 +602,7 @@ CALLS = MappingProxyType(
         CkptRequest.IDENTIFY: Call(CKPT_CHECKPOINT_REQUEST),
         CkptRequest.DELETE_SECTIONS: Call(CKPT_SECTIONS_REQUEST, flow_control=True),
         CkptRequest.FIRST_SECTION: Call(CKPT_CHECKPOINT_REQUEST),
+        CkptRequest.TAKE_SECTION: Call(CKPT_SECTION_REQUEST, flow_control=True),
     }
 )
 
@@ -719,7 +723,7 @@ def unpack_changes(message: bytes) -> tuple[int, list[bytes] | None]:
 def pack_contents(
     request: CkptRequest, examined: int, keys: Sequence[bytes], data: Sequence[Buffer], ends_with_long: bool
 ) -> bytes:
-    """Encode the response to READ_SECTIONS or ITERATION_READ."""
+    """Encode the response to READ_SECTIONS, ITERATION_READ or TAKE_SECTION."""
     lists = pack_strings(keys), pack_strings(data)
     size = CKPT_CONTENTS_RESPONSE.size + sum(map(len, lists))
     head = CkptContentsResponse(request, size, CsError.OK, examined, len(keys), ends_with_long)

@@ -38,6 +38,10 @@ class Dictionary(MutableMapping[K, bytes]):
     def _delete_together(self, names: list[bytes]) -> list[bool]:
         """Delete keys in one request.  Return for each whether it is gone."""
 
+    @abstractmethod
+    def _take(self, key: K) -> bytes:
+        """Delete a key, and return the deleted value.  Raises KeyError."""
+
     def items(self) -> ItemsView[K, bytes]:
         """Return a view of the keys and values.  Iterating over it takes a `snapshot`."""
         return _Items(self)
@@ -56,24 +60,22 @@ class Dictionary(MutableMapping[K, bytes]):
     def pop(self, key: K, /, default: T) -> bytes | T: ...
 
     def pop(self, key: K, default: object = _NO_DEFAULT) -> object:
-        """Delete a key, and return its value.  Of concurrent calls, the others find the key missing.
+        """Delete a key, and return the deleted value.  Of concurrent calls, the others find the key missing.
 
-        For a missing key, return `default` or raise KeyError.  The value is read before the deletion.
+        For a missing key, return `default` or raise KeyError.
         """
-        try:
-            value = self[key]
-            del self[key]
-        except KeyError:
-            if default is _NO_DEFAULT:
-                raise
-            return default
-        return value
+        if key in self:  # a local read, so that polling for a key costs the other nodes nothing
+            with contextlib.suppress(KeyError):
+                return self._take(key)
+        if default is _NO_DEFAULT:
+            raise KeyError(key)
+        return default
 
     def popitem(self) -> tuple[K, bytes]:
         """Delete a key, and return it with its value.  Raises KeyError if the dictionary is empty."""
         while (key := cast("K | None", self._any_key())) is not None:
             with contextlib.suppress(KeyError):
-                return key, self.pop(key)
+                return key, self._take(key)
         raise KeyError("popitem(): the dictionary is empty")
 
     @postponable_write

@@ -59,8 +59,8 @@ class Mapping(Closing, Dictionary[Name]):
     - All nodes see all changes in the same order.  Reads are local: they show every change acknowledged to a
       program on this node, and changes from other nodes shortly afterwards.
     - An assignment is atomic, and a read returns one version of a value.  Of several concurrent
-      `setdefault` calls in one partition, exactly one wins.  `pop`, `popitem`, `clear` and `update` are not
-      atomic.
+      `setdefault` calls in one partition, exactly one wins.  `pop` and `popitem` return the value that they
+      have deleted.  `clear` and `update` are not atomic.
     - Changes wait while the node has no quorum.  If both sides of a network partition could write, as without
       a quorum provider, one side's state replaces the other's entirely.  The log names the side.
     - A lost checkpoint raises CheckpointLostError, and never counts as a missing key.
@@ -190,6 +190,17 @@ class Mapping(Closing, Dictionary[Name]):
             self.checkpoint._on_section(self.checkpoint.section_delete, _checked(key))
         except KeyError:
             raise KeyError(key) from None
+
+    @change
+    def _take(self, key: Name) -> bytes:
+        try:
+            value = self.checkpoint._on_section(self.checkpoint._long_calls().take, _checked(key))
+        except KeyError:
+            raise KeyError(key) from None
+        if value is None:  # a daemon of 2.1.0 cannot return what it deletes
+            value = self[key]
+            del self[key]
+        return value
 
     def __iter__(self) -> Iterator[str]:
         """Iterate over a snapshot of the keys, as str.  Bytes that are not UTF-8 become surrogate escapes."""

@@ -167,6 +167,10 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], Dictionary[str]):
         what = f"deleting {key!r} from {self._what}"
         self._change(what, lambda mapping: mapping.__delitem__(key), repeatable=False)
 
+    def _take(self, key: str) -> bytes:
+        what = f"deleting {key!r} from {self._what}"
+        return self._change(what, lambda mapping: mapping._take(key), repeatable=False)
+
     def __iter__(self) -> Iterator[str]:
         keys = self._link.call(f"reading {self._what}", lambda mapping: list(iter(mapping)), is_read=True)
         return iter(keys)

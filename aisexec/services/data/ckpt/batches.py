@@ -46,10 +46,15 @@ def assignments(
 
 def deletions(user: User, checkpoint: Checkpoint, keys: list[bytes]) -> Iterator[Pending]:
     """Yield a deletion for each section. Its `number` is its place, counted from 1."""
-    function = CkptRequest.SECTION_DELETE
     for number, key in enumerate(keys, 1):
-        head = CkptSectionRequest(function, CKPT_SECTION_REQUEST.size + len(key), 0, 0, len(key))
-        yield Pending(user, function, checkpoint, CKPT_SECTION_REQUEST.pack(head) + key, number)
+        yield Pending(user, CkptRequest.SECTION_DELETE, checkpoint, deletion(key), number)
+
+
+def deletion(key: bytes) -> bytes:
+    """Return the request in the operation that deletes a section."""
+    size = CKPT_SECTION_REQUEST.size + len(key)
+    head = CkptSectionRequest(CkptRequest.SECTION_DELETE, size, 0, 0, len(key))
+    return CKPT_SECTION_REQUEST.pack(head) + key
 
 
 def has_succeeded(pending: Pending, error: CsError) -> bool:

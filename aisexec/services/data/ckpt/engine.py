@@ -8,6 +8,7 @@ and the protocol is in the package's docstring.
     requests, responses           requests that change something
     reading, queries              requests that the local copy answers
     batches                       requests that store or delete many sections
+    taking                        deletions that return the deleted data
     uploading, uploads, pins      changes and reads that are too long for one request
     follower, following           clients that follow a checkpoint's changes
     outbox                        this node's operations in flight
@@ -297,6 +298,7 @@ class Ckpt(Service):
         registry, outbox, requests = self.registry, self._outbox, self._requests
         find = registry.table.get
         expires = function in EXPIRING
+        deletes = function == CkptRequest.SECTION_DELETE
 
         def handle(nodeid: int, message: bytes) -> None:
             _, _, creator, epoch, created, serial, time = _op_head(message)
@@ -317,6 +319,8 @@ class Ckpt(Service):
             if checkpoint.inactive:
                 error, detail = NOT_EXIST
             else:
+                if deletes and nodeid == here:
+                    requests.taking.before_deletion(serial, checkpoint)
                 used, sections = checkpoint.used, len(checkpoint.sections)
                 error, detail = operation(checkpoint, message, nodeid, serial, time)
                 registry.bytes += checkpoint.used - used

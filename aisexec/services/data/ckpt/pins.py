@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from math import inf
 
 from aisexec.services.data.ckpt.limits import CKPT_IDLE_CALL_SECONDS, CKPT_PINNED_BYTES_MAX
 from aisexec.services.data.ckpt.long_version import LongVersion
@@ -18,6 +19,7 @@ class Pinned:
     sections: Mapping[bytes, Buffer | LongVersion]
     size: int
     used_at: float
+    """The time of the last read, or infinity for the only copy of deleted data, which is never idle."""
 
 
 class Pins:
@@ -32,10 +34,7 @@ class Pins:
         Without `keys`, every section is pinned.
         """
         self.unpin(client)
-        known = checkpoint.sections
-        named = known.items() if keys is None else [(key, known[key]) for key in keys if key in known]
-        sections = {key: one.data if type(one.data) is bytes else one.pinned() for key, one in named}
-        self.by_client[client] = Pinned(sections, sum(map(len, sections.values())), now)
+        self.by_client[client] = _pinned(checkpoint, keys, now)
         if self._is_over_limit():
             for other, pinned in list(self.by_client.items()):
                 if now - pinned.used_at > CKPT_IDLE_CALL_SECONDS:
@@ -43,6 +42,10 @@ class Pins:
             if self._is_over_limit():
                 self.unpin(client)
         return client in self.by_client
+
+    def keep_deleted(self, client: int, checkpoint: Checkpoint, key: bytes) -> None:
+        """Replace a client's pins with a section that all nodes are deleting. It is too late to refuse."""
+        self.by_client[client] = _pinned(checkpoint, [key], inf)
 
     def _is_over_limit(self) -> bool:
         """A single read may exceed the limit, because it keeps no more than its checkpoint had."""
@@ -58,8 +61,15 @@ class Pins:
         pinned = self.by_client.get(client)
         if pinned is None:
             return None
-        pinned.used_at = now
+        pinned.used_at = max(pinned.used_at, now)
         return pinned.sections
 
     def unpin(self, client: int) -> None:
         self.by_client.pop(client, None)
+
+
+def _pinned(checkpoint: Checkpoint, keys: Iterable[bytes] | None, used_at: float) -> Pinned:
+    known = checkpoint.sections
+    named = known.items() if keys is None else [(key, known[key]) for key in keys if key in known]
+    sections = {key: one.data if type(one.data) is bytes else one.pinned() for key, one in named}
+    return Pinned(sections, sum(map(len, sections.values())), used_at)

@@ -19,6 +19,7 @@ from aisexec.services.data.ckpt.reading import Reading
 from aisexec.services.data.ckpt.registry import Registry, check_attributes
 from aisexec.services.data.ckpt.scheduler import Scheduler
 from aisexec.services.data.ckpt.state import Checkpoint
+from aisexec.services.data.ckpt.taking import Taking
 from aisexec.services.data.ckpt.uploading import Uploading
 from aisexec.services.data.ckpt.user import Batch, Handle, Pending, User
 from aisexec_ipc.errors import CsError
@@ -75,6 +76,7 @@ class Requests:
         self._following = Following(context, scheduler.retry)
         self.reading = Reading(context, scheduler, self._following, outbox)
         self.uploading = Uploading(context, scheduler, registry, outbox, lambda: self.limits)
+        self.taking = Taking(context, scheduler, outbox, self.reading.pins)
         scheduler.handlers = {
             **self.reading.handlers(),
             **self.uploading.handlers(),
@@ -86,6 +88,7 @@ class Requests:
             CkptRequest.ACTIVE_REPLICA_SET: self._active_replica_set,
             CkptRequest.SECTION_CREATE: self._section_create,
             CkptRequest.SECTION_DELETE: self._section_change,
+            CkptRequest.TAKE_SECTION: self.taking.take,
             CkptRequest.EXPIRATION_TIME_SET: self._section_change,
             CkptRequest.WRITE: self._write,
             CkptRequest.OVERWRITE: self._overwrite,
@@ -409,7 +412,10 @@ class Requests:
         if function in responses.EVENTS:
             self._context.event(user.id, responses.EVENTS[function](pending, error))
             return
-        self._context.respond(user.id, responses.response(function, error, detail))
+        if user.taking is not None and function == CkptRequest.SECTION_DELETE:
+            self._context.respond(user.id, self.taking.finish(user, error))
+        else:
+            self._context.respond(user.id, responses.response(function, error, detail))
         user.busy = False
         if user.queue:
             self._scheduler.serve_queued(user)

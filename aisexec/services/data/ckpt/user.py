@@ -105,6 +105,8 @@ class User:
     held: Held | None = None
     """The answer to `deferred`, if only a commit is missing."""
     batch: Batch | None = None
+    taking: bytes | None = None
+    """The section id of the TAKE_SECTION request in progress."""
     handles: dict[int, Handle] = field(default_factory=dict)
     opening: set[int] = field(default_factory=set)
     """The handle numbers of the opens in progress."""

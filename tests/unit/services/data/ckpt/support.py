@@ -292,6 +292,11 @@ def overwrite_request(checkpoint: int, key: bytes, data: bytes) -> bytes:
     return layouts.CKPT_OVERWRITE_REQUEST.pack(head) + key + data
 
 
+def take_request(checkpoint: int, key: bytes) -> bytes:
+    head = layouts.CkptSectionRequest(CkptRequest.TAKE_SECTION, 0, 0, checkpoint, len(key))
+    return layouts.CKPT_SECTION_REQUEST.pack(head) + key
+
+
 def read_answer(answer: bytes) -> Any:
     response = layouts.CKPT_READ_RESPONSE.unpack(answer)
     if response.error != CsError.OK:

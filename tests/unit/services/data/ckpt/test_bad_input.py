@@ -36,6 +36,7 @@ from tests.unit.services.data.ckpt.support import (
     checkpoint_request,
     create_request,
     overwrite_request,
+    take_request,
 )
 
 pytestmark = pytest.mark.tier("test")
@@ -152,6 +153,7 @@ REQUESTS = [
     pack_sections_request(CkptRequest.STORE_SECTIONS, 1, [b"a"], [b"data"]),
     pack_sections_request(CkptRequest.DELETE_SECTIONS, 1, [b"b", b"", b"new"]),
     checkpoint_request(CkptRequest.FIRST_SECTION, 1),
+    take_request(1, b"a"),
 ]
 
 
