@@ -1,7 +1,8 @@
 # Limits and timeouts of the lock service. Each node applies them to its own clients, so use the same values
 # on all nodes.
 [lck]
-# Maximum number of lock resources open in the cluster.
+# No further lock resource can be created once this many in the cluster have a lock or a waiting request.
+# Resources that are only open have a higher limit.
 resources = u32(min=1, max=1048576, default=16384, change=reload)
 # Maximum number of held and requested locks in the cluster.
 locks = u32(min=1, max=1048576, default=65536, change=reload)

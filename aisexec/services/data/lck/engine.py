@@ -31,7 +31,7 @@ from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.exchange import STATE_HEAD, Exchange, Origin, State
 from aisexec.services.base.exit import ExitWait, Reason, Stage
 from aisexec.services.base.lease import Lease
-from aisexec.services.base.messages import exec_id
+from aisexec.services.base.messages import LEVEL_2_2_0, exec_id
 from aisexec.services.base.serials import MICROSECOND, Key
 from aisexec.services.base.service import Client, Context, Message, Request, Service
 from aisexec.services.base.slices import Job
@@ -586,6 +586,7 @@ class Lck(Service):
         table.present = self.context.members_with(SERVICE)
         if len(self._exchange.versions()) > 1:
             self._install_merge()
+        self._requests.counts_idle_names = self.context.protocol_level < LEVEL_2_2_0
         table.restricted_to = None
         table.reported = {} if self._ledger.all_report(table.present) else None
         table.number, self._quorate_ring = self._exchange.latest, self._exchange.quorate_ring

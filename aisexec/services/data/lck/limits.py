@@ -14,6 +14,12 @@ from aisexec_ipc.structure import NamedTuple
 LCK_OPENS_MAX: Final = 1_048_576
 """Maximum number of open resource handles in the whole cluster."""
 
+LCK_IDLE_NAMES_MAX: Final = 131_072
+"""Number of open resources without a lock or a waiter at which local clients cannot create another.
+
+A higher `lck.resources` raises it. A node that joins must receive all of them before the ring serves again.
+"""
+
 LCK_LOCKS_MAX: Final = 1_048_576
 """Maximum number of held and waiting locks in the whole cluster."""
 
@@ -49,7 +55,7 @@ class Limits(NamedTuple):
     """The configurable limits. Each field is named after its key in the `lck` section."""
 
     resources: int = 16_384
-    """Local clients cannot create a resource once the cluster has this many."""
+    """Local clients cannot create a resource once the cluster has this many with a lock or a waiter."""
     locks: int = 65_536
     """Local lock requests are refused once the cluster has this many held and waiting locks."""
     opens: int = 1024

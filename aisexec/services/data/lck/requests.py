@@ -21,7 +21,7 @@ from aisexec.services.base.tickets import Tickets
 from aisexec.services.base.timers import Alarm
 from aisexec.services.data.lck.admin import AdminRequests
 from aisexec.services.data.lck.batches import Step, serve_batch
-from aisexec.services.data.lck.limits import LCK_CALLS_MAX, Limits
+from aisexec.services.data.lck.limits import LCK_CALLS_MAX, LCK_IDLE_NAMES_MAX, Limits
 from aisexec.services.data.lck.messages import (
     CheckDeadlock,
     Close,
@@ -129,6 +129,8 @@ class Requests:
         self._table = table
         self._outbox = outbox
         self.limits = limits
+        self.counts_idle_names = False
+        """True while a member counts all names towards `lck.resources`. More would lock its clients out."""
         self.sessions: dict[int, Session] = {}
         self._opening: dict[int, tuple[Session, int, int, bytes]] = {}
         """The session, resource, request id and name of each Open in flight, by serial number."""
@@ -262,7 +264,11 @@ class Requests:
             return True
         if self._table.find(name) is not None or name in self._new_names:
             return False
-        return self._table.has_resources(self.limits.resources - len(self._new_names))
+        room = self.limits.resources - len(self._new_names)
+        if self.counts_idle_names:
+            return self._table.has_resources(room)
+        idle_max = max(LCK_IDLE_NAMES_MAX, self.limits.resources)
+        return self._table.has_in_use(room) or self._table.has_idle(idle_max)
 
     def on_opened(self, serial: int, error: CsError) -> None:
         """Report the result of an Open operation to its client, unless the client has disconnected."""

@@ -128,9 +128,11 @@ class Table:
 
     def __init__(self) -> None:
         self.resources: dict[bytes, Resource] = {}
-        """Until the sweep ends, this and the next two fields include what expired nodes had. See `find`."""
+        """Until the sweep ends, this and the next three fields include what expired nodes had. See `find`."""
         self.locks: dict[Key, Resource] = {}
         self.opens = 0
+        self.in_use = 0
+        """The number of resources that have a lock or a waiting request."""
         self.waiting = 0
         self.number = 0
         """The highest fencing token that has been granted or reserved with a grant."""
@@ -191,6 +193,18 @@ class Table:
         while len(self.resources) >= count and next(self._sweep, 0):
             pass
         return len(self.resources) >= count
+
+    def has_in_use(self, count: int) -> bool:
+        """The same as `has_resources`, for those that have a lock or a waiting request."""
+        while self.in_use >= count and next(self._sweep, 0):
+            pass
+        return self.in_use >= count
+
+    def has_idle(self, count: int) -> bool:
+        """The same as `has_resources`, for those that are only open."""
+        while len(self.resources) - self.in_use >= count and next(self._sweep, 0):
+            pass
+        return len(self.resources) - self.in_use >= count
 
     def has_opens(self, count: int) -> bool:
         """The same as `has_resources`, for open handles."""
@@ -472,6 +486,7 @@ class Table:
         self.locks, merged.locks = merged.locks, self.locks
         self._waits, merged._waits = merged._waits, self._waits
         self.opens, merged.opens = merged.opens, self.opens
+        self.in_use, merged.in_use = merged.in_use, self.in_use
         self.waiting, merged.waiting = merged.waiting, self.waiting
 
     def free(self) -> Work:
@@ -580,12 +595,18 @@ class Table:
                 self.blocking.append(Blocking(held, lock))
 
     def _index(self, resource: Resource, key: Key) -> None:
+        """Count a lock or request, before it is added to its resource."""
         self.locks[key] = resource
+        if not (resource.held or resource.waiting):
+            self.in_use += 1
         names = self._names_by_node[key.nodeid]
         names[resource.name] = names.get(resource.name, 0) + 1
 
     def _unindex(self, resource: Resource, key: Key) -> None:
+        """Stop counting a lock or request, before it is removed from its resource."""
         del self.locks[key]
+        if len(resource.held) + len(resource.waiting) == 1:
+            self.in_use -= 1
         names = self._names_by_node[key.nodeid]
         if others := names.pop(resource.name) - 1:
             names[resource.name] = others

@@ -31,7 +31,10 @@ class Node:
         self.lck = Lck(self.context, self.ledger)
         self.handlers = self.lck.requests()
         self.lck.start()
-        ring = RingId(1, 4)
+        self.synchronise(4)
+
+    def synchronise(self, seq: int) -> None:
+        ring = RingId(1, seq)
         self.lck.on_configuration(Configuration(False, (1,), (), (), ring))
         self.lck.sync_init((1,), (1,), ring)
         while not self.lck.sync_process():

@@ -55,7 +55,7 @@ def test_later_request_does_not_overtake_the_second_one_for_a_new_name() -> None
 def test_names_in_flight_count_towards_the_limit() -> None:
     node = Node()
     program, requests = LockClient(node, 1), node.lck._requests
-    requests.limits = requests.limits._replace(resources=2)
+    requests.limits = requests.limits._replace(resources=1)
     errors = errors_of(program, ask(2, b"a"), ask(3, b"b"), ask(4, b"a"))
     assert errors == [CsError.OK, CsError.NO_RESOURCES, CsError.OK]
     assert not requests._new_names

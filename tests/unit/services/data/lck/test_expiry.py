@@ -110,7 +110,7 @@ def test_loss_of_a_node_runs_no_code_for_locks_without_waiters():
 
 
 def test_limits_do_not_count_what_an_expired_node_had():
-    for has in (Table.has_locks, Table.has_opens, Table.has_resources):
+    for has in (Table.has_locks, Table.has_opens, Table.has_resources, Table.has_in_use):
         table = lost_with(100).table
         table.expire(2, 5000)
         assert not has(table, 90)

@@ -97,6 +97,17 @@ class Ring:
         ]
 
 
+def test_returning_node_takes_all_names_whatever_its_limit():
+    ring = Ring(20, 10)
+    for nodeid in 1, 2:
+        for serial in range(30):
+            ring.nodes[nodeid].table.open(b"idle %d" % serial, Key(2, serial), create=True)
+    requests = ring.nodes[3]._requests
+    requests.limits = requests.limits._replace(resources=5)
+    ring.synchronise((1, 2), (3,))
+    assert {(len(node.table.resources), node.table.in_use) for node in ring.nodes.values()} == {(40, 10)}
+
+
 def longest_step(locks, names):
     """Return the function calls of the longest step in the return of node 3."""
     ring, counts = Ring(locks, names), []
