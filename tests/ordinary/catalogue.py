@@ -18,6 +18,8 @@ class Program(NamedTuple):
     """An attribute of libais that earlier releases lack."""
     is_timed: bool = False
     """True if the burst tests a promise about speed. It then runs alone, with a higher priority."""
+    is_quiet: bool = False
+    """True if the program waits for a timer of the daemon. In a reload, no busy program shares its ring."""
 
 
 # Node 2 is cut off, and restarts first.
@@ -36,7 +38,8 @@ EVENTS = (judge.received_or_told("subscriber"),)
 PROGRAMS = {
     # Work queues
     "billing_worker": Program(
-        {**QUEUE, "accountant": (3,)}, (*JOBS, judge.no_dead_letters("burst", "dependency", "restart", "cut"))
+        {**QUEUE, "accountant": (3,)},
+        (*JOBS, judge.no_dead_letters("burst", "dependency", "restart", "cut", "reload")),
     ),
     "plain_worker": Program({"shop": (1, 2), "worker": (2, 3)}, JOBS),
     "logging_worker": Program(QUEUE, JOBS),
@@ -48,7 +51,7 @@ PROGRAMS = {
     "batch_worker": Program(QUEUE, JOBS, burst=300),
     "long_job": Program(
         {"shop": (1,), "worker": (2,), "operator": (3,)},
-        (*JOBS, judge.no_dead_letters("burst", "dependency", "restart")),
+        (*JOBS, judge.no_dead_letters("burst", "dependency", "restart", "reload")),
         burst=1,
         count=1,
     ),
@@ -56,7 +59,7 @@ PROGRAMS = {
     "draining_script": Program({"script": (1,)}, JOBS, burst=5),
     "dead_letter_review": Program({"operator": (1,)}, JOBS, burst=3, count=1),
     "peeking_script": Program({"script": (2,)}, burst=1, count=1),
-    "delayed_jobs": Program(QUEUE, (*JOBS, judge.not_before(2))),
+    "delayed_jobs": Program(QUEUE, (*JOBS, judge.not_before(2)), is_quiet=True),
     # The library's loops
     "with_job": Program(QUEUE, JOBS, burst=2, count=2, needs="Job.__enter__"),
     "async_with_job": Program(QUEUE, SERVED, needs="Job.__aenter__"),
@@ -86,7 +89,9 @@ PROGRAMS = {
     "swapping_counter": Program(COUNTER, TOTAL, burst=50),
     "rate_limiter": Program(COUNTER, TOTAL, burst=50),
     "expiring_sessions": Program(
-        {"login": (1, 3), "logout": (1, 3)}, (judge.all_done, judge.not_before(6), judge.not_after(6))
+        {"login": (1, 3), "logout": (1, 3)},
+        (judge.all_done, judge.not_before(6), judge.not_after(6)),
+        is_quiet=True,
     ),
     "heartbeat_key": Program({"server": (1, 3), "monitor": (1,)}, (judge.no_false_alarm,)),
     "service_registry": Program(

@@ -62,8 +62,8 @@ def errors_are_clear(history):
     """A process may end with an error of the cluster or the database, if one of them has failed."""
     if crashes := history.of("crash"):
         yield Fault(FAILS, f"{len(crashes)} unclear errors, such as {_describe(crashes[0])}")
-    if history.scenario == "burst" and (errors := history.of("error")):
-        yield Fault(FAILS, f"nothing was disturbed, but {_describe(errors[0])}")
+    if history.scenario in ("burst", "reload") and (errors := history.of("error")):
+        yield Fault(FAILS, f"nothing has failed, but {_describe(errors[0])}")
     errors = history.by_process("error", "crash")
     finished = history.by_process("finished")
     for process, exits in history.by_process("exit").items():

@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+import sys
 import time
 from pathlib import Path
 from typing import NamedTuple
@@ -25,6 +26,9 @@ CALM = 1.5
 
 CUT = 13.0
 """The length of a cut in seconds. It outlasts the lease and the shortened timeout of a connection."""
+
+RELOADED_TOKEN = 10_000
+"""The token timeout in milliseconds after a reload. The lease and the hold time grow with it."""
 
 SETTLE_TIMEOUT = 18.0
 """A program that makes no progress for this many seconds is judged as it is. The shortened wait of a job in
@@ -58,11 +62,14 @@ def play(
     """Return the verdict on each program. The facts and all logs stay in `directory`."""
     available = [name for name in names if library.has(PROGRAMS[name].needs)]
     verdicts = dict.fromkeys(names, Verdict(NOT_AVAILABLE))
-    if available:
-        settings = Settings(totem=dict(TOTEM), checkout=daemon.checkout)
-        with Cluster("aaa", directory / "nodes", settings) as cluster:
-            cluster.start()
-            verdicts |= Run(scenario, available, cluster, library, directory).play()
+    quiet = [name for name in available if scenario == "reload" and PROGRAMS[name].is_quiet]
+    others = [name for name in available if name not in quiet]
+    for group, place in ((others, directory), (quiet, directory / "quiet")):
+        if group:
+            settings = Settings(totem=dict(TOTEM), checkout=daemon.checkout)
+            with Cluster("aaa", place / "nodes", settings) as cluster:
+                cluster.start()
+                verdicts |= Run(scenario, group, cluster, library, place).play()
     return verdicts
 
 
@@ -241,4 +248,21 @@ def cut(run):
     run.stop(run.names)
 
 
-SCENARIOS = {scenario.__name__: scenario for scenario in (burst, dependency, restart, cut)}
+def reload(run):
+    """The operator raises the token timeout on the running cluster."""
+    run.go(run.names)
+    time.sleep(CALM)
+    for node in run.cluster.nodes.values():
+        text = node.configuration.read_text()
+        node.configuration.write_text(
+            text.replace(f"token: {TOTEM['token']}\n", f"token: {RELOADED_TOKEN}\n")
+        )
+    node = run.cluster[DISTURBED_NODE]
+    node.run([sys.executable, "-m", "aisexec_tools.corosync.cfgtool", "-R"])
+    query = [sys.executable, "-m", "aisexec_tools.corosync.cmapctl", "-g", "runtime.config.totem.token"]
+    wait_until(lambda: node.run(query).split()[-1] == str(RELOADED_TOKEN), TIMEOUT, "the new timeout applies")
+    time.sleep(CALM)
+    run.stop(run.names)
+
+
+SCENARIOS = {scenario.__name__: scenario for scenario in (burst, dependency, restart, cut, reload)}

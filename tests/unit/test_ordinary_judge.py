@@ -118,6 +118,7 @@ def test_only_a_clear_error_after_a_failure_may_end_a_process():
     failure = Fact(BEFORE, "worker@2", "exit", "1")
     assert kinds([error, failure]) == []
     assert kinds([error, failure], scenario="burst") == [FAILS]
+    assert kinds([error, failure], scenario="reload") == [FAILS]
     assert kinds([error, failure], [judge.survives("worker")]) == [FAILS]
     assert kinds([error._replace(kind="crash", key="KeyError"), failure]) == [FAILS]
     assert kinds([failure._replace(key="-11")]) == [FAILS]
