@@ -14,7 +14,7 @@ SAMPLE = {
     "burst": ["publishing_loop"],
     "dependency": ["billing_worker", "serving_tasks", "leading"],
     "restart": ["plain_worker", "serving_threads", "leading_tasks", "task_under_lock", "c_messages"],
-    "reload": ["expiring_sessions"],
+    "reload": ["seat_reservation"],
 }
 
 

@@ -59,7 +59,7 @@ PROGRAMS = {
     "draining_script": Program({"script": (1,)}, JOBS, burst=5),
     "dead_letter_review": Program({"operator": (1,)}, JOBS, burst=3, count=1),
     "peeking_script": Program({"script": (2,)}, burst=1, count=1),
-    "delayed_jobs": Program(QUEUE, (*JOBS, judge.not_before(2)), is_quiet=True),
+    "delayed_jobs": Program(QUEUE, (*JOBS, judge.not_before(2))),
     # The library's loops
     "with_job": Program(QUEUE, JOBS, burst=2, count=2, needs="Job.__enter__"),
     "async_with_job": Program(QUEUE, SERVED, needs="Job.__aenter__"),
@@ -89,8 +89,13 @@ PROGRAMS = {
     "swapping_counter": Program(COUNTER, TOTAL, burst=50),
     "rate_limiter": Program(COUNTER, TOTAL, burst=50),
     "expiring_sessions": Program(
-        {"login": (1, 3), "logout": (1, 3)},
-        (judge.all_done, judge.not_before(6), judge.not_after(6)),
+        {"login": (1, 3), "logout": (1, 3)}, (judge.all_done, judge.not_before(6), judge.not_after(6))
+    ),
+    "seat_reservation": Program(
+        {"booking": (1,), "box_office": (1, 3)},
+        (judge.all_done, judge.not_before(12)),
+        burst=1,
+        count=1,
         is_quiet=True,
     ),
     "heartbeat_key": Program({"server": (1, 3), "monitor": (1,)}, (judge.no_false_alarm,)),
