@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.harness.node import ROOT, python_of
-from tests.harness.released import released
+from tests.harness.released import optimised, released
 from tests.ordinary.catalogue import PROGRAMS
 
 SOURCES = Path(__file__).with_name("programs")
@@ -27,13 +27,13 @@ class Build(NamedTuple):
     """A built checkout with a `.venv`. None means the one under test."""
 
     @classmethod
-    def named(cls, name):
+    def named(cls, name, *, optimise=False):
         """Return the build for `current`, `previous`, the directory of a built checkout, or a commit."""
         if name == "current":
             return cls()
         if name == "previous":
-            return cls(released())
-        return cls(Path(name).resolve() if Path(name).is_dir() else released(name))
+            return cls(optimised() if optimise else released())
+        return cls(Path(name).resolve() if Path(name).is_dir() else released(name, optimise=optimise))
 
     @property
     def python(self):
@@ -43,9 +43,9 @@ class Build(NamedTuple):
         """Return true if the library has what a program's `needs` names."""
         return not attribute or attribute in _attributes(self.python)
 
-    def executable(self, name, directory):
+    def executable(self, name, directory, sources=SOURCES):
         """Compile a C program with this library into the directory. Return "" for a Python program."""
-        source = SOURCES / f"{name}.c"
+        source = sources / f"{name}.c"
         if not source.exists():
             return ""
         program = directory / f"{name}.bin"

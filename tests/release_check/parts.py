@@ -72,6 +72,7 @@ def parts_for(commit):
         "slow-tests": _slow_tests(SLOW_FOLDERS),
         "real-nodes": _slow_tests(NODE_FOLDERS),
         "ordinary": Part(_module("tests.ordinary", "--against=previous", f"--logs={PLACE / 'ordinary'}")),
+        "neighbours": Part(_module("tests.ordinary.neighbours", f"--logs={PLACE / 'neighbours'}")),
         "builds": _drop_in(["test_builds.py"], needs=()),
         "images": Part(_module("tests.release_check.prepare", "images")),
         "package": Part(_module("tests.release_check.prepare", "package")),
