@@ -9,11 +9,11 @@ opens = u32(min=1, default=1024, change=reload)
 retained_events = u32(max=262144, default=16384, change=reload)
 # Maximum size of all retained events together.
 retained_bytes = u32(max=1073741824, default=67108864, unit=bytes, change=reload)
-# Maximum number of events queued for one client. Beyond it, the lowest-priority events are dropped.
-# From half of it, a client that keeps reading slows the publishers, and may queue up to eight times as many.
+# Number of events that one client may always have queued. It may queue more while `clients_bytes` has room,
+# unless it has fetched none for a minute. Otherwise its lowest-priority events are dropped.
 queue_events = u32(min=1, default=16384, change=reload)
-# Maximum size of the events queued for one client. It applies in the same way as `queue_events`.
+# Size of the events that one client may always have queued. It applies in the same way as `queue_events`.
 queue_bytes = u32(min=1, default=16777216, unit=bytes, change=reload)
 # Maximum memory for all subscribers on this node. Beyond it, events are dropped and new subscriptions fail.
-# From three quarters of it, no queue grows beyond `queue_events` and `queue_bytes`.
+# Up to three quarters of it, queues may grow beyond `queue_events` and `queue_bytes` to buffer a burst.
 clients_bytes = u32(default=268435456, unit=bytes, change=reload)

@@ -165,8 +165,8 @@ class EvtPublishRequest(NamedTuple):
 class EvtPublishResponse(NamedTuple):
     """The response to PUBLISH.  The `reserved` ids after `event_id` are reserved for this connection.
 
-    They replace its previous reserve, unless `reserved` is 0.  The daemon slows a publisher by delaying this
-    response or that to LIMIT_GET, so a client must wait for one of them after 256 KiB of events.
+    They replace its previous reserve, unless `reserved` is 0.  The libraries wait for this response or that
+    to LIMIT_GET after 256 KiB of events, so that they stay close to the daemon.
     """
 
     id: WideI32

@@ -187,15 +187,10 @@ class CallThread:
         return future
 
     async def call(
-        self,
-        action: Callable[[], T],
-        timeout: float | None = None,
-        part: Part | None = None,
-        extension: Callable[[], float] | None = None,
+        self, action: Callable[[], T], timeout: float | None = None, part: Part | None = None
     ) -> T:
         """Queue a call and wait for it.  Cancelling the task interrupts the call, and so does a timeout.
 
-        extension: as for a `Deadline`.
         Raises CallTimedOutError after `timeout` seconds, and `Expired` at the end of a `libais.timeout`.
         """
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -204,10 +199,6 @@ class CallThread:
             self.add(call)
             if await until_ready(done, timeout):
                 return call.result()
-            while extension is not None and (left := extension()) > 0:
-                call.waker = done = done.get_loop().create_future()
-                if call.is_done or await until_ready(done, left):
-                    return call.result()
         error = CallTimedOutError("the call has timed out")
         error.has_begun = call.attempt is not None
         raise error

@@ -152,18 +152,15 @@ class Link(Generic[H, R]):
         *,
         repeatable: bool = True,
         is_read: bool = False,
-        extension: Callable[[float], float] | None = None,
     ) -> T:
         """Run an action that waits only for the cluster.  None selects the connection's timeout.
 
         repeatable: the action may run again if the daemon has exited during it.
         is_read: the action changes nothing, so a timeout leaves nothing in doubt.
-        extension: called with the timeout when the time is up.  It returns further seconds to wait.
         """
         check_seconds(timeout)
         seconds = self.session.timeout if timeout is None else timeout
-        more = functools.partial(extension, seconds) if extension and seconds is not None else None
-        return self._run(what, action, seconds, 0.0, repeatable, is_read, extension=more)
+        return self._run(what, action, seconds, 0.0, repeatable, is_read)
 
     async def acall(
         self,
@@ -175,7 +172,6 @@ class Link(Generic[H, R]):
         is_read: bool = False,
         part: Part | None = None,
         has_begun: bool = False,
-        extension: Callable[[float], float] | None = None,
     ) -> T:
         """Run an action as `call` does, in the link's thread.  The timeout includes the wait for it.
 
@@ -186,8 +182,7 @@ class Link(Generic[H, R]):
         check_seconds(timeout)
         seconds = self.session.timeout if timeout is None else timeout
         run = functools.partial(self._run, what, action, None, 0.0, repeatable, is_read)
-        more = functools.partial(extension, seconds) if extension and seconds is not None else None
-        call = self.call_thread.call(run, seconds, part, more)
+        call = self.call_thread.call(run, seconds, part)
         return await self._timed(what, call, seconds, is_read, has_begun)
 
     async def _timed(
@@ -310,11 +305,10 @@ class Link(Generic[H, R]):
         repeatable: bool,
         is_read: bool = False,
         failed: _FailedAttempt[H, R] | None = None,
-        extension: Callable[[], float] | None = None,
     ) -> T:
         refuse_if_interrupting()
         spent = failed.seconds if failed else 0.0
-        limit = deadline.Deadline(None if seconds is None else seconds + margin - spent, extension)
+        limit = deadline.Deadline(None if seconds is None else seconds + margin - spent)
         end = math.inf if seconds is None else time.monotonic() + seconds - spent
         unreachable: CsException | None = None
         generation = notice_fork()

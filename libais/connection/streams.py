@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import math
-import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Finally
@@ -33,9 +31,6 @@ from libais.evt._types import Pattern
 from libais.limits import EVENTS_PER_TURN
 
 E = TypeVar("E")
-
-SLOWED_CALL_TIME: Final = 0.5
-"""The seconds within which a daemon answers a publisher that it slows, with a margin for a busy machine."""
 
 
 class Source(Closing, Generic[E]):
@@ -151,26 +146,6 @@ def _next_event(handle: ServiceHandle[E], timeout: float | None) -> E:
     raise _nothing_arrived()
 
 
-class _Progress:
-    """Tells slowed publishers, whose timeouts must not expire, from those whose daemon is stuck."""
-
-    def __init__(self) -> None:
-        self._began_at = -math.inf
-        self._published_at = -math.inf
-
-    def on_waiting(self) -> None:
-        if self._began_at <= self._published_at:  # a stuck daemon extends only the first call
-            self._began_at = time.monotonic()
-
-    def on_published(self) -> None:
-        self._published_at = time.monotonic()
-
-    def extension(self, timeout: float) -> float:
-        """Return the further seconds for a call whose timeout is over.  Each published event restarts it."""
-        slowed_until = max(self._began_at, self._published_at) + SLOWED_CALL_TIME
-        return max(slowed_until, self._published_at + timeout) - time.monotonic()
-
-
 class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]):
     """An event channel.  A subscriber gets the events that are published while it is connected."""
 
@@ -190,7 +165,6 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
             return [Loss("events", name, DISCONNECTED)] if subscribe else []
 
         self._is_subscribed = subscribe
-        self._progress = _Progress()
         # The link must not refer to this object, or a dropped channel would never be closed.
         lost_handle: deque[evt.Handle] = deque(maxlen=1)
         self._lost_handle = lost_handle
@@ -212,23 +186,13 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
 
         Raises ConnectionError if the daemon exits during the call; the event may have been published.  If the
         daemon exits before it has confirmed an event whose call has returned, `on_lost` reports that.
-        The timeout does not expire while the call waits only because the channel's publishers are slowed.
         """
         what = f"publishing on {self._what}"
         event = _outgoing(what, data, patterns, timeout, attributes)
 
         def publish() -> None:
-            if (channel := self._open_channel()) and channel._try_publish(event):
-                return
-            self._progress.on_waiting()
-            self._link.call(
-                what,
-                lambda opened: opened[1]._publish(event),
-                timeout,
-                repeatable=False,
-                extension=self._progress.extension,
-            )
-            self._progress.on_published()
+            if not ((channel := self._open_channel()) and channel._try_publish(event)):
+                self._link.call(what, lambda opened: opened[1]._publish(event), timeout, repeatable=False)
 
         run_change(what, publish)
         return event.id
@@ -254,7 +218,6 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
         if channel and link.call_thread.is_idle and await channel._atry_publish(event):
             return
         part = Part(channel._publish_together, event, event, event.size) if channel else None
-        self._progress.on_waiting()
         await link.acall(
             what,
             lambda opened: opened[1]._publish(event),
@@ -262,9 +225,7 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
             repeatable=False,
             part=part,
             has_begun=event.id != 0,
-            extension=self._progress.extension,
         )
-        self._progress.on_published()
 
     def _open_channel(self) -> evt.Channel | None:
         """Return the channel for an attempt that needs no new connection.  Raises `Expired`."""

@@ -87,7 +87,7 @@ class Channel(Closing):
     ) -> int:
         """Publish an event to all matching subscribers in the cluster, and return its id (saEvtEventPublish).
 
-        The call may wait briefly while a subscriber catches up with a burst.
+        The call never waits for a subscriber.
         data: at most 65,536 bytes.  Text is encoded as UTF-8.
         patterns: one or more strings that subscribers' filters are matched against.
         priority: 0 (delivered first) to 3 (delivered last).

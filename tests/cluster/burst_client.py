@@ -50,6 +50,13 @@ def subscribe(cluster, name, count, size):
     print(len(set(numbers)))
 
 
+def subscribe_later(cluster, name, count, size):
+    channel = cluster.events(name)
+    print("ready", flush=True)
+    sys.stdin.readline()
+    print(len({channel.get(20).data[:4] for _ in range(count)}))
+
+
 def stop_reading(cluster, name, count, size):
     with open_as_reader(cluster, name):
         sys.stdin.readline()

@@ -6,7 +6,6 @@ import asyncio
 import itertools
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -64,15 +63,26 @@ def burst(source, target, count=COUNT, size=100, *, role="publish", library="new
     [
         (2, COUNT, 100, "new"),
         variant(1, COUNT, 100, "new"),
-        variant(2, 400_000, 100, "new"),
-        variant(1, 4000, 65_536, "new"),
-        variant(2, 4000, 65_536, "new"),
+        variant(1, 2048, 65_536, "new"),
+        variant(2, 2048, 65_536, "new"),
         variant(2, COUNT, 100, "previous"),
     ],
 )
 def test_loop_loses_nothing(ring, nodeid, count, size, library):
     longest_call = burst(ring[1], ring[nodeid], count, size, library=library)
     assert float(longest_call) < bound(0.5)
+
+
+@pytest.mark.alone
+@pytest.mark.tier("all")
+@pytest.mark.parametrize(("count", "size"), [(200_000, 100), (2**27 // 4000 + 1, 4000)])
+def test_four_subscribers_get_a_burst_that_they_read_only_afterwards(ring, count, size):
+    name = next(NAMES)
+    subscribers = [ready(start(ring[2], "subscribe_later", name, count, size)) for _ in range(4)]
+    output(start(ring[1], "publish", name, count, size))
+    for subscriber in subscribers:
+        print(file=subscriber.stdin, flush=True)
+    assert [output(subscriber) for subscriber in subscribers] == [str(count)] * 4
 
 
 @pytest.mark.alone
@@ -118,7 +128,7 @@ def test_events_of_a_killed_publisher_arrive(ring):
 
 @pytest.mark.alone
 @pytest.mark.tier("all")
-def test_release_waits_for_the_events_of_a_slowed_publisher(ring):
+def test_release_waits_for_the_events_of_a_burst(ring):
     name, count = next(NAMES), 12_000
     ready(start(ring[3], "stop_reading", name))
     with inside(ring[2]), libais.connect() as cluster:
@@ -148,12 +158,14 @@ def test_burst_outlasts_the_restart_of_a_third_node(new_cluster):
 
 @pytest.mark.alone
 @pytest.mark.tier("all")
-def test_bursts_lose_nothing_beside_the_previous_release(new_cluster):
+def test_slowing_of_the_previous_release_is_ignored(new_cluster):
     nodes = new_cluster("aa", Settings(checkout=released()))
     nodes[1].install(None)
     nodes.start()
-    for source, target in itertools.product(nodes.nodes.values(), repeat=2):
-        burst(source, target)
+    for source in nodes.nodes.values():
+        burst(source, nodes[1])
+    burst(nodes[2], nodes[2])  # node 2 sends SLOW and RESUME
+    assert "Dropped from node" not in nodes[1].log.text()
     assert "Dropped from node" not in nodes[2].log.text()
 
 
@@ -206,46 +218,25 @@ def test_both_sides_of_a_partition_are_told_of_missed_events(new_cluster):
 
 @pytest.mark.alone
 @pytest.mark.tier("all")
-def test_tasks_time_out_only_while_no_event_is_published(new_cluster):
-    nodes = new_cluster("a", Settings())
-    nodes.start()
-    ready(start(nodes[1], "stop_reading", "news"))  # it slows the publishers for two seconds
-
-    async def publish(count, size):
-        calls = (channel.apublish(bytes(size)) for _ in range(count))
-        return {type(result) for result in await asyncio.gather(*calls, return_exceptions=True)}
-
-    with inside(nodes[1]), libais.connect(timeout=1.0) as cluster:
-        channel = cluster.events("news", subscribe=False)
-        assert asyncio.run(publish(3000, 65_536)) == {int}
-        nodes[1].stop()
-        assert all(issubclass(kind, OSError) for kind in asyncio.run(publish(100, 1)))
-
-
-@pytest.mark.alone
-@pytest.mark.tier("all")
 @pytest.mark.parametrize("callers", ["threads", "tasks"])
-def test_short_timeout_expires_only_if_the_daemon_does_not_answer(new_cluster, callers):
+def test_publish_times_out_if_the_daemon_does_not_answer(new_cluster, callers):
     nodes = new_cluster("a", Settings())
     nodes.start()
-    ready(start(nodes[1], "stop_reading", "news"))
     data, timeout = bytes(65_536), 0.02
+    with inside(nodes[1]), libais.connect() as cluster:
+        channel = cluster.events("news", subscribe=False)
+        channel.publish(b"first")
 
-    def publish(channel):
-        for _ in range(20):
-            if callers == "tasks":
-                asyncio.run(channel.apublish(data, timeout=timeout))
-            else:
-                channel.publish(data, timeout=timeout)
+        def publish():
+            for _ in range(20):
+                if callers == "tasks":
+                    asyncio.run(channel.apublish(data, timeout=timeout))
+                else:
+                    channel.publish(data, timeout=timeout)
 
-    with inside(nodes[1]), libais.connect() as cluster, ThreadPoolExecutor(40) as pool:
-        channels = [cluster.events("news", subscribe=False) for _ in range(20)]
-        for channel in channels:
-            asyncio.run(channel.apublish(b"first"))
-        list(pool.map(publish, 2 * channels))
         nodes[1].pause()
         with pytest.raises(TimeoutError):
-            publish(channels[0])
+            publish()
         nodes[1].resume()
 
 

@@ -9,7 +9,7 @@ from aisexec_tools.sim.services.evt.delivery import notices, taken
 from tests.conftest import variant
 from tests.sim.mutation_plans import SHRUNKEN
 
-BURST = (SHRUNKEN / "evt-never-slowed.plan").read_text()
+BURST = (SHRUNKEN / "evt-no-buffer.plan").read_text()
 """Node 1 publishes far more than the queue of a subscriber on node 2 holds, from 1.2 s on."""
 EVENTS = 1500
 
@@ -24,3 +24,13 @@ def test_subscriber_gets_the_whole_burst(fault):
     [subscriber] = (program for program in programs(result.history, "evt") if program.connected.pid == 12)
     assert len(list(taken(subscriber))) == EVENTS
     assert not list(notices(subscriber))
+
+
+@pytest.mark.tier("all")
+def test_overflow_is_reported_and_costs_another_subscriber_nothing():
+    result = run(parse((SHRUNKEN / "evt-excess-stays.plan").read_text()))
+    assert not result.failed, result.crash or result.what
+    by_pid = {program.connected.pid: program for program in programs(result.history, "evt")}
+    assert 150 < len(list(taken(by_pid[12]))) < 400
+    assert list(notices(by_pid[12]))
+    assert len(list(taken(by_pid[13]))) == 3

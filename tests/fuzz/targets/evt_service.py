@@ -105,8 +105,8 @@ def _messages() -> list[bytes]:
         codec.pack_state(
             messages.State(5, [KnownChannel(key, True, True), KnownChannel(other, False, False, True)], 9)
         ),
-        codec.pack_channel_message(messages.Slow(key)),
-        codec.pack_channel_message(messages.Resume(key)),
+        calls.message_of_2_1(Function.SLOW, key),
+        calls.message_of_2_1(Function.RESUME, key),
         codec.pack_channel_message(messages.Unlink(0, key)),
         codec.pack_channel_message(messages.Release(key)),
     ]

@@ -23,7 +23,7 @@ Merging
 5. Other events are not repeated. A subscriber gets a lost-event notice if a member from another partition
    reports its channel, or if a node returns that had not left cleanly.
 
-Publishers are slowed while a subscriber is behind: see slowing.py.
+A subscriber's queue buffers a burst, and no publisher waits for it: see excess.py.
 
 Invariants
 ----------

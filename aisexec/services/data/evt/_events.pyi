@@ -35,5 +35,5 @@ class EventTaking:
     def __init__(
         self, context: Context, connections: Connections, fallback: Callable[[Client, bytes], None]
     ) -> None:
-        """`fallback` is called with malformed requests."""
+        """`fallback` is called with malformed requests, and while the client's queue is being swept."""
     def __call__(self, client: Client, message: bytes) -> None: ...

@@ -7,19 +7,22 @@ from cpython.bytes cimport (
     PyBytes_FromStringAndSize,
     PyBytes_GET_SIZE,
 )
+from cpython.object cimport PyObject
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
 from aisexec.services.data.evt.events import Event
 from aisexec.services.data.evt.codec import Function
 from aisexec.services.data.evt.messages import SERVICE
-from aisexec.services.data.evt.connection import Pace
 from aisexec.services.data.evt.connections import AVAILABLE, TAKEN_BYTES_MAX
-from aisexec.services.data.evt.queue import ENTRY_SIZE, Waiting
+from aisexec.services.data.evt.queue import ENTRY_SIZE, EVENT_SIZE, Waiting
 from aisexec.services.base.messages import exec_id
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import evt as evt_layouts
 
+
+cdef extern from "Python.h":
+    void PyObject_GC_UnTrack(void *object)
 
 cdef packed struct Head:  # aisexec_ipc.layouts.evt.EVT_EVENT
     uint64_t event_id
@@ -94,9 +97,9 @@ cdef int PREFIX = int(evt_layouts.EvtFilterType.PREFIX)
 cdef int SUFFIX = int(evt_layouts.EvtFilterType.SUFFIX)
 cdef int EXACT = int(evt_layouts.EvtFilterType.EXACT)
 cdef Py_ssize_t ENTRY = ENTRY_SIZE
+cdef Py_ssize_t EVENT = EVENT_SIZE
 cdef Py_ssize_t TAKEN_MAX = TAKEN_BYTES_MAX
 cdef bytes NOTICE = AVAILABLE
-cdef object KEEPING_UP = Pace.KEEPING_UP
 cdef object new_event = Event.__new__
 cdef object new_tuple = tuple.__new__
 
@@ -124,13 +127,11 @@ cdef class EventRequests:
     cdef object context
     cdef object connections
     cdef object fallback
-    cdef dict slowed
 
     def __init__(self, context, connections, fallback):
         self.context = context
         self.connections = connections
         self.fallback = fallback
-        self.slowed = connections.slowing.channels
 
     def __call__(self, client, message):
         if not self.publish(client[0], message):
@@ -155,12 +156,8 @@ cdef class EventRequests:
         channel = conn.opens.get(request.channel)
         if channel is None or not <long>channel.flags & PUBLISHER or not is_valid(&request.event, tail, size):
             return False
-        if request.id == ANSWERED and (self.slowed or conn.slowed_events):
-            return False
         if not conn.ids.use(request.event.event_id):
             return False
-        if self.slowed and channel.channel in self.slowed:
-            self.connections.slowing.on_published(conn, channel.channel)
         sent = self.context.multicast((self.packed(<tuple>channel.channel, &request.event, tail, size),))
         if request.id == ANSWERED:
             self.answer(client, request.event.event_id, OK if sent else TRY_AGAIN)
@@ -224,6 +221,7 @@ cdef class EventMessages:
         cdef tuple key
         cdef object listening
         cdef object event
+        cdef list patterns
         if size < sizeof(Publish) or size < sizeof(Publish) + publish.name_size:
             return False
         if publish.event.retention_time > 0:
@@ -236,8 +234,11 @@ cdef class EventMessages:
         if not is_valid(&publish.event, tail, size):
             return False
         event = make_event(&publish.event, tail, size)
+        patterns = patterns_of(&publish.event, tail)
+        event._patterns = patterns
         for channel in <dict>listening:
-            self.offer(channel, event)
+            self.offer(channel, event, patterns)
+        event._patterns = None
         return True
 
     cdef tuple key(self, const char *name, Py_ssize_t size, uint32_t generation):
@@ -247,26 +248,32 @@ cdef class EventMessages:
             self.last = (name[:size], generation)
         return self.last
 
-    cdef int offer(self, channel, event) except -1:
-        """Queue an event like `Connections.offer`, and fall back to that method from half of a limit."""
+    cdef int offer(self, channel, event, list patterns) except -1:
+        """Queue an event like `Connections.offer`, and fall back to that method if any may be lost."""
+        cdef object subscription = matching(<dict>channel.subscriptions, patterns)
+        if subscription is None:
+            return 0
         cdef object conn = channel.conn
         cdef object queue = conn.queue
         cdef object budget = queue.budget
-        cdef object subscription
+        cdef object entry
         cdef Py_ssize_t size = PyBytes_GET_SIZE(<bytes>event.body)
         cdef Py_ssize_t events = queue.events
         cdef Py_ssize_t waiting = event.waiting
-        cdef Py_ssize_t cost = budget.used + ENTRY + (0 if waiting else size)
-        if (channel.seen or 2 * (events + 1) >= <Py_ssize_t>queue.events_max or cost > <Py_ssize_t>budget.limit
-                or 2 * (<Py_ssize_t>queue.bytes + size) >= <Py_ssize_t>queue.bytes_max):
+        cdef Py_ssize_t cost = budget.used + ENTRY + (0 if waiting else EVENT + size)
+        cdef bint exceeds = (
+            events >= <Py_ssize_t>queue.events_max or <Py_ssize_t>queue.bytes + size > <Py_ssize_t>queue.bytes_max)
+        if (channel.seen or (exceeds and not conn.may_exceed)
+                or cost > <Py_ssize_t>(budget.excess_limit if exceeds else budget.limit)):
             self.connections.offer(channel, event, retained=False, late=False)
             return 0
-        subscription = matching(<dict>channel.subscriptions, <list>event.patterns)
-        if subscription is None:
-            return 0
+        if not events:
+            conn.waiting_since = self.context.now
         budget.used = cost
-        (<tuple>queue.lanes)[2 * <int>event.priority + 1].append(
-            new_tuple(Waiting, (channel, subscription, event)))
+        entry = new_tuple(Waiting, (channel, subscription, event))
+        if exceeds:  # a long queue would prolong garbage collections; `Connection.sweep` breaks its cycles
+            PyObject_GC_UnTrack(<PyObject *>entry)
+        (<list>queue.lanes)[2 * <int>event.priority + 1].append(entry)
         event.waiting = waiting + 1
         queue.events = events + 1
         queue.bytes += size
@@ -277,8 +284,18 @@ cdef class EventMessages:
 
 
 cdef object make_event(const Head *head, const char *tail, size_t size):
-    """Build an Event without running its constructor."""
+    """Build an Event without running its constructor. The caller sets `_patterns`."""
     cdef object event = new_event(Event)
+    event.id = head.event_id
+    event.priority = min(head.priority, LOWEST)
+    event.body = (<const char *>head)[:sizeof(Head) + size]
+    event.waiting = 0
+    PyObject_GC_UnTrack(<PyObject *>event)  # it is part of no cycle
+    return event
+
+
+cdef list patterns_of(const Head *head, const char *tail):
+    """Decode the patterns of a valid event."""
     cdef list patterns = []
     cdef const char *pattern = tail + 4 * <size_t>head.patterns + head.publisher_size
     cdef uint32_t length
@@ -287,12 +304,7 @@ cdef object make_event(const Head *head, const char *tail, size_t size):
         memcpy(&length, tail + 4 * number, 4)
         patterns.append(pattern[:length])
         pattern += length
-    event.id = head.event_id
-    event.priority = min(head.priority, LOWEST)
-    event.body = (<const char *>head)[:sizeof(Head) + size]
-    event.waiting = 0
-    event.patterns = patterns
-    return event
+    return patterns
 
 
 cdef object matching(dict subscriptions, list patterns):
@@ -338,18 +350,15 @@ cdef class EventTaking:
         cdef const Take *request
         cdef object conn = self.connections.by_client.get(client[0])
         cdef list taken
-        cdef bytes response
-        if conn is None or len(<bytes?>message) < <Py_ssize_t>sizeof(Take):
+        if conn is None or conn.sweeping is not None or len(<bytes?>message) < <Py_ssize_t>sizeof(Take):
             self.fallback(client, message)
             return
         request = <const Take *>PyBytes_AS_STRING(message)
+        conn.waiting_since = self.context.now
         taken = take(conn.queue, request.events, min(<Py_ssize_t>request.bytes, TAKEN_MAX))
         conn.notified = False
         self.connections.notify(conn)
-        response = packed(taken)
-        self.context.respond(client[0], response)
-        if conn.pace is not KEEPING_UP:
-            self.connections.slowing.on_fetched(conn, len(taken), len(response))
+        self.context.respond(client[0], packed(taken))
 
 
 cdef list take(queue, Py_ssize_t events, Py_ssize_t size):
@@ -363,7 +372,7 @@ cdef list take(queue, Py_ssize_t events, Py_ssize_t size):
     cdef Py_ssize_t remaining
     cdef int number
     for number in range(LANES):
-        lane = (<tuple>queue.lanes)[number]
+        lane = (<list>queue.lanes)[number]
         while lane and len(taken) < events:
             waiting = <tuple>lane[0]
             event = waiting[2]
@@ -374,7 +383,7 @@ cdef list take(queue, Py_ssize_t events, Py_ssize_t size):
             lane.popleft()
             remaining = event.waiting - 1
             event.waiting = remaining
-            budget.used -= ENTRY + (0 if remaining else length)
+            budget.used -= ENTRY + (0 if remaining else EVENT + length)
             if number % 2:
                 queue.events -= 1
                 queue.bytes -= length

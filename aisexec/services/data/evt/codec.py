@@ -21,8 +21,6 @@ from aisexec.services.data.evt.messages import (
     Open,
     Publish,
     Release,
-    Resume,
-    Slow,
     State,
     Unlink,
 )
@@ -46,6 +44,7 @@ class Function(IntEnum):
     FORGET = 8
     SLOW = 9
     RESUME = 10
+    """Members with 2.1.0 send SLOW and RESUME to pace publishers. They expect no answer, and are ignored."""
 
 
 IDS_PER_MESSAGE: Final = 4096
@@ -161,10 +160,6 @@ def pack_channel_message(message: ChannelMessage) -> bytes:
             function = Function.UNLINK
         case Clear(token, key, event_id):
             function = Function.CLEAR
-        case Slow(key):
-            function = Function.SLOW
-        case Resume(key):
-            function = Function.RESUME
     header, name = _header(function, EVT_NAMED.size), SaName(len(key.name), key.name)
     return EVT_NAMED.pack(EvtNamed(header, token, event_id, key.generation, create, name))
 
@@ -194,14 +189,6 @@ def unpack_unlink(message: bytes) -> Unlink:
 def unpack_clear(message: bytes) -> Clear:
     named, key = _unpack_named(message)
     return Clear(named.token, key, named.event_id)
-
-
-def unpack_slow(message: bytes) -> Slow:
-    return Slow(_unpack_named(message)[1])
-
-
-def unpack_resume(message: bytes) -> Resume:
-    return Resume(_unpack_named(message)[1])
 
 
 def pack_ids(message: Expire | Forget) -> bytes:

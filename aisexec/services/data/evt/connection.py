@@ -2,37 +2,24 @@
 
 from __future__ import annotations
 
-import math
-from collections import Counter
-from collections.abc import Callable, Iterable
-from enum import Enum, auto
+from collections.abc import Callable
 from typing import Final
 
 from aisexec.services.base.service import Client
+from aisexec.services.base.slices import Job, Work
 from aisexec.services.data.evt.events import Event, EventIds, Filters, matches
 from aisexec.services.data.evt.limits import EvtLimits
 from aisexec.services.data.evt.messages import ChannelKey
-from aisexec.services.data.evt.queue import ENTRY_SIZE, Budget, Queue, Waiting
+from aisexec.services.data.evt.queue import Budget, Queue, Waiting
 from aisexec_ipc.layouts.evt import EVENT_ID_LOST
 
 RESERVE_FIRST: Final = 16
 RESERVE_GROWTH: Final = 16
 RESERVE_MAX: Final = 4096
-"""A client's reserve of event ids starts at RESERVE_FIRST and grows by RESERVE_GROWTH up to this size.
+"""A client's reserve of event ids starts at RESERVE_FIRST and grows by RESERVE_GROWTH up to this size."""
 
-The reserve limits the events that a client can send before it is slowed.
-"""
-
-
-class Pace(Enum):
-    """How a client reads its events, which decides whether it may slow publishers. See `slowing`."""
-
-    NEVER_READ = auto()
-    KEEPING_UP = auto()
-    BEHIND = auto()
-    """Its queue has been half full, and not empty since. Only such a client slows publishers."""
-    TOO_SLOW = auto()
-    """Slowing the publishers has not helped. This lasts until its queue is empty."""
+RECORD_SIZE: Final = 160
+"""The bytes charged for a subscription, for each filter, and for remembering a delivered retained event."""
 
 
 class OpenChannel:
@@ -54,8 +41,9 @@ class OpenChannel:
 
     def match(self, event: Event) -> int | None:
         """Return the first subscription whose filters match the event, or None."""
+        patterns = event.patterns if any(self.subscriptions.values()) else ()
         for subscription, filters in self.subscriptions.items():
-            if matches(filters, event.patterns):
+            if matches(filters, patterns):
                 return subscription
         return None
 
@@ -85,15 +73,6 @@ class IdReserve:
         self._size = min(max(RESERVE_FIRST, self._size * RESERVE_GROWTH), RESERVE_MAX)
         return first, len(self.left)
 
-    def cut(self) -> int:
-        """Keep only the next id, let the reserve grow again from there, and return the number of ids left.
-
-        One id must stay, because a response that reserves none tells the client to keep its old reserve.
-        """
-        self.left = self.left[:1]
-        self._size = 1
-        return len(self.left)
-
 
 class Connection:
     """The state of one client connection."""
@@ -109,71 +88,78 @@ class Connection:
         """True if the client was notified of queued events and has not fetched them yet."""
         self.lost = 0
         self.ids = IdReserve()
-        self.pace = Pace.NEVER_READ
-        self.slowed_events: Counter[ChannelKey] = Counter()
-        """The events that the client has published on slowed channels since it last waited for that."""
-        self.continued_at = -math.inf
-        """The time of the client's last response on a slowed channel."""
+        self.subscriptions = 0
+        """The number of subscriptions on all handles."""
+        self.waiting_since = 0.0
+        """The time of the last fetch, or of the first event that was queued after it."""
+        self.may_exceed = False
+        """True if `Excess` watches the queue and lets it grow, so that the fast path need not ask."""
+        self.sweeping: Job | None = None
+        """The unfinished `sweep`. The client gets the response to its request only after it."""
         self._budget = budget
         self._notice = notice
 
-    def shares_process(self, other: Connection) -> bool:
-        """Return whether both belong to one process. All processes outside our PID namespace have pid 0."""
-        return other is self or other.client.pid == self.client.pid != 0
-
-    def subscribe(self, channel: OpenChannel, subscription: int, filters: Filters) -> bool:
-        """Add a subscription. Return False if it would exceed evt.clients_bytes."""
-        if not self._budget.take(_size(filters)):
-            return False
+    def subscribe(self, channel: OpenChannel, subscription: int, filters: Filters) -> None:
+        """Add a subscription, whose `subscription_size` the caller has charged."""
         channel.subscriptions[subscription] = filters
-        return True
+        self.subscriptions += 1
 
     def unsubscribe(self, channel: OpenChannel, subscription: int) -> None:
-        """Remove a subscription. Its queued events go to another matching subscription or are dropped."""
-        self._budget.release(_size(channel.subscriptions.pop(subscription)))
-
-        def reassigned(waiting: Waiting) -> Waiting | None:
-            if waiting.open is not channel or waiting.subscription != subscription:
-                return waiting
-            if waiting.event.id == EVENT_ID_LOST:
-                other = next(iter(channel.subscriptions), None)
-            else:
-                other = channel.match(waiting.event)
-            return None if other is None else waiting._replace(subscription=other)
-
-        self._mark_undelivered(self.queue.change(reassigned))
+        """Remove a subscription. Its events stay queued until `sweep`."""
+        self._budget.used -= subscription_size(channel.subscriptions.pop(subscription))
+        self.subscriptions -= 1
 
     def close(self, channel: OpenChannel) -> None:
-        """Close a channel handle, dropping its subscriptions and queued events."""
+        """Close a channel handle and remove its subscriptions. Its events stay queued until `sweep`."""
         del self.opens[channel.number]
-        del self.slowed_events[channel.channel]
-        self.queue.change(lambda waiting: None if waiting.open is channel else waiting)
-        self._budget.release(sum(map(_size, channel.subscriptions.values())))
-        self._budget.release(ENTRY_SIZE * len(channel.seen))
-        channel.subscriptions.clear()
+        for subscription in list(channel.subscriptions):
+            self.unsubscribe(channel, subscription)
+        self._budget.used -= RECORD_SIZE * len(channel.seen)
         channel.seen.clear()
 
-    def offer(self, channel: OpenChannel, event: Event, *, retained: bool, late: bool) -> bool:
-        """Queue an event if a subscription matches it. Return False if the handle does not want it.
+    def sweep(self) -> Work:
+        """Give the queued events of removed subscriptions to another matching subscription, or drop them."""
+        return self.queue.change(self._reassigned)
+
+    def _reassigned(self, waiting: Waiting) -> Waiting | None:
+        channel, subscription, event = waiting
+        if subscription in channel.subscriptions:
+            return waiting
+        if event.id == EVENT_ID_LOST:
+            other = next(iter(channel.subscriptions), None)
+            channel.warned = other is not None
+        else:
+            other = channel.match(event) if channel.subscriptions else None
+        if other is not None:
+            return Waiting(channel, other, event)
+        if channel.seen:
+            self.forget(channel, event.id)  # a later subscription may get the retained event
+        return None
+
+    def offer(self, channel: OpenChannel, event: Event, *, retained: bool, late: bool) -> Waiting | None:
+        """Queue an event regardless of the limits. Return its entry, or None if the handle does not want it.
 
         `retained` means that the event is in the retention store; `late`, that it is replayed from there.
         """
         if event.id in channel.seen:
-            return False
+            return None
         subscription = channel.match(event)
         if subscription is None:
-            return False
+            return None
         if retained:
             channel.seen.add(event.id)
-            self._budget.used += ENTRY_SIZE
-        lost = self.queue.add(Waiting(channel, subscription, event), retained=late)
-        if lost:
-            self._lose(lost)
-        return True
+            self._budget.used += RECORD_SIZE
+        waiting = Waiting(channel, subscription, event)
+        self.queue.add(waiting, late=late)
+        return waiting
 
-    def trim(self) -> None:
-        """Lose the events that only a stretched queue has room for."""
-        self._lose(self.queue.trim())
+    def lose_excess(self, size: int) -> int:
+        """Lose events as `Queue.drop_excess` does, and return their number."""
+        dropped = self.queue.drop_excess(size)
+        for waiting in dropped:
+            if (wanted := self._reassigned(waiting)) is not None:
+                self.lose(wanted)
+        return len(dropped)
 
     def warn(self, channel: OpenChannel, subscription: int, notice: Event) -> None:
         """Queue a lost-event notice for a handle, unless it has one."""
@@ -193,23 +179,16 @@ class Connection:
         """Forget that a retained event was queued for a channel handle."""
         if event_id in channel.seen:
             channel.seen.remove(event_id)
-            self._budget.release(ENTRY_SIZE)
+            self._budget.used -= RECORD_SIZE
 
-    def _lose(self, lost: Iterable[Waiting]) -> None:
-        """Count lost events, and queue a notice for each affected handle that has none yet."""
-        for waiting in lost:
-            self.lost += 1
-            if not waiting.open.warned:
-                self.warn(waiting.open, waiting.subscription, self._notice())
-        self._mark_undelivered(lost)
-
-    def _mark_undelivered(self, dropped: Iterable[Waiting]) -> None:
-        """Mark dropped events as undelivered, so that a later subscription can get the retained ones."""
-        for waiting in dropped:
-            self.forget(waiting.open, waiting.event.id)
-            if waiting.event.id == EVENT_ID_LOST:
-                waiting.open.warned = False
+    def lose(self, waiting: Waiting) -> None:
+        """Count a dropped entry as lost, and queue a notice for its handle unless that has one."""
+        self.lost += 1
+        if not waiting.open.warned:
+            self.warn(waiting.open, waiting.subscription, self._notice())
+        self.forget(waiting.open, waiting.event.id)  # a later subscription may get the retained event
 
 
-def _size(filters: Filters) -> int:
-    return ENTRY_SIZE * (1 + len(filters)) + sum(len(pattern) for _, pattern in filters)
+def subscription_size(filters: Filters) -> int:
+    """Return the bytes that a subscription is charged."""
+    return RECORD_SIZE * (1 + len(filters)) + sum(len(pattern) for _, pattern in filters)

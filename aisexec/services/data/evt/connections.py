@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import sys
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from aisexec.services.base.service import Client, Context
-from aisexec.services.data.evt.connection import Connection, OpenChannel, Pace
+from aisexec.services.base.slices import Work
+from aisexec.services.data.evt.connection import Connection, OpenChannel, subscription_size
 from aisexec.services.data.evt.events import Event, Filters, lost_notice
+from aisexec.services.data.evt.excess import Excess
 from aisexec.services.data.evt.limits import EvtLimits
 from aisexec.services.data.evt.messages import ChannelKey
-from aisexec.services.data.evt.queue import Budget, Waiting
+from aisexec.services.data.evt.queue import ENTRIES_PER_PIECE, Budget, Waiting, full_size
 from aisexec.services.data.evt.retained import RetainedEvents
-from aisexec.services.data.evt.slowing import Slowing
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import pack_response
 from aisexec_ipc.layouts.evt import (
@@ -43,7 +45,7 @@ class Connections:
         self.listening: defaultdict[ChannelKey, dict[OpenChannel, None]] = defaultdict(dict)
         """For each channel, the handles that have at least one subscription."""
         self.budget = Budget(limits.clients_bytes)
-        self.slowing = Slowing(context)
+        self._excess = Excess(context, self.budget)
         self.limits = limits
         self.lost = 0
         """The number of events lost by clients that have since disconnected."""
@@ -51,7 +53,20 @@ class Connections:
     def set_limits(self, limits: EvtLimits) -> None:
         """Apply new limits. Queue limits affect only connections made from now on."""
         self.limits = limits
-        self.budget.limit = limits.clients_bytes
+        self.budget.set_limit(limits.clients_bytes)
+
+    def pause(self) -> None:
+        """Stop counting the time without a fetch, because a membership change holds the clients up."""
+        if self._excess.paused_at is None:
+            self._excess.paused_at = self._context.now
+
+    def resume(self) -> None:
+        """Count the time without a fetch again."""
+        now, paused_at = self._context.now, self._excess.paused_at
+        if paused_at is not None:
+            for conn in self:
+                conn.waiting_since = now - max(0.0, paused_at - conn.waiting_since)
+        self._excess.paused_at = None
 
     def __getitem__(self, client: int) -> Connection:
         return self.by_client[client]
@@ -66,9 +81,11 @@ class Connections:
         """Remove a connection, and return the channels that it had open."""
         conn = self.by_client.pop(client.id)
         self.lost += conn.lost
-        self.slowing.on_disconnected(conn)
-        conn.queue.change(lambda _: None)  # otherwise each close would search all events for its own
-        return [self.close(channel) for channel in list(conn.opens.values())]
+        if conn.sweeping is not None:
+            conn.sweeping.cancel()
+        keys = [self._close(channel) for channel in list(conn.opens.values())]
+        self._sweep(conn, None)
+        return keys
 
     def has_open(self, key: ChannelKey) -> bool:
         """Return whether any local client has the channel open."""
@@ -79,11 +96,20 @@ class Connections:
         conn.opens[number] = OpenChannel(conn, number, key, flags)
         self._opens[key] += 1
 
-    def close(self, channel: OpenChannel) -> ChannelKey:
-        """Close a channel handle, and return the channel's key."""
+    def close(self, channel: OpenChannel, answer: Callable[[], None]) -> ChannelKey:
+        """Close a channel handle, and return the channel's key. Call `answer` when its events are gone."""
+        self._finish_sweep(channel.conn)
+        had_subscriptions = bool(channel.subscriptions)
+        key = self._close(channel)
+        if had_subscriptions:
+            self._sweep(channel.conn, answer)
+        else:
+            answer()
+        return key
+
+    def _close(self, channel: OpenChannel) -> ChannelKey:
         self._stop_listening(channel)
         channel.conn.close(channel)
-        self.slowing.on_shrunk(channel.conn)
         self._opens[channel.channel] -= 1
         assert self._opens[channel.channel] >= 0, "a channel handle was closed twice"
         if not self._opens[channel.channel]:
@@ -92,20 +118,48 @@ class Connections:
 
     def subscribe(self, channel: OpenChannel, subscription: int, filters: Filters) -> bool:
         """Add a subscription and offer it the retained events. Return False if memory is exhausted."""
-        if not channel.conn.subscribe(channel, subscription, filters):
+        self._finish_sweep(channel.conn)
+        size = subscription_size(filters)
+        self.budget.used += size
+        if not self._excess.make_room(size):
+            self.budget.used -= size
             return False
+        channel.conn.subscribe(channel, subscription, filters)
         self.listening[channel.channel][channel] = None
         for kept in self._retained.of(channel.channel):
             if kept.until > self._context.now:
                 self.offer(channel, kept.event, retained=True, late=True)
         return True
 
-    def unsubscribe(self, channel: OpenChannel, subscription: int) -> None:
-        """Remove a subscription, which must exist."""
+    def unsubscribe(self, channel: OpenChannel, subscription: int, answer: Callable[[], None]) -> None:
+        """Remove a subscription, which must exist. Call `answer` when its events are gone or reassigned."""
+        self._finish_sweep(channel.conn)
         channel.conn.unsubscribe(channel, subscription)
-        self.slowing.on_shrunk(channel.conn)
         if not channel.subscriptions:
             self._stop_listening(channel)
+        self._sweep(channel.conn, answer)
+
+    def _sweep(self, conn: Connection, answer: Callable[[], None] | None) -> None:
+        """Sweep a queue, in slices if it is long. `answer` is None if the client has gone."""
+
+        def work() -> Work:
+            yield from conn.sweep()
+            conn.sweeping = None
+            if answer is not None:
+                answer()
+
+        if len(conn.queue) <= ENTRIES_PER_PIECE:
+            for _ in work():
+                pass
+        elif answer is None:
+            conn.sweeping = self._context.slices.start_in_background(work())
+        else:
+            conn.sweeping = self._context.slices.start(conn, work())
+
+    def _finish_sweep(self, conn: Connection) -> None:
+        """Finish the sweep of a client that has not waited for its response, unlike our libraries."""
+        if conn.sweeping is not None:
+            conn.sweeping.advance(sys.maxsize)
 
     def has_subscribers(self, key: ChannelKey) -> bool:
         """Return whether any local client subscribes to the channel."""
@@ -131,6 +185,8 @@ class Connections:
 
     def take(self, conn: Connection, events: int, size: int) -> None:
         """Answer a client's request for queued events."""
+        self._finish_sweep(conn)
+        conn.waiting_since = self._context.now
         taken = conn.take(events, min(size, TAKEN_BYTES_MAX))
         conn.notified = False
         self.notify(conn)
@@ -138,19 +194,21 @@ class Connections:
         length = EVT_TAKE_RESPONSE.size + sum(map(len, parts))
         head = EvtTakeResponse(EvtRequest.EVENTS_TAKE, length, CsError.OK, len(taken))
         self._context.respond(conn.client.id, b"".join((EVT_TAKE_RESPONSE.pack(head), *parts)))
-        self.slowing.on_fetched(conn, len(taken), length)
 
     def offer(self, channel: OpenChannel, event: Event, *, retained: bool, late: bool) -> None:
+        """Offer an event to one handle, and enforce the limits."""
         conn = channel.conn
-        lost_before = conn.lost
-        is_wanted = conn.offer(channel, event, retained=retained, late=late)
-        self.notify(conn)
-        if conn.pace is Pace.NEVER_READ or not is_wanted:
+        if not conn.queue.events:
+            conn.waiting_since = self._context.now
+        waiting = conn.offer(channel, event, retained=retained, late=late)
+        if waiting is None:
             return
-        if conn.lost > lost_before:
-            self.slowing.on_overflow(conn)
-        elif conn.queue.is_filling:
-            self.slowing.on_filling(channel)
+        size = full_size(event)
+        if not late and conn.queue.has_excess:
+            self._excess.on_exceeded(conn, size)
+        if not self._excess.make_room(size) and conn.queue.withdraw(waiting):
+            conn.lose(waiting)
+        self.notify(conn)
 
     def notify(self, conn: Connection) -> None:
         if not conn.notified and conn.queue:

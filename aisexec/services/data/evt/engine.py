@@ -11,7 +11,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import ClassVar
 
 from aisexec.config.types.options import ExecutiveOptions
-from aisexec.services.base.exit import Stage
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import Client, Context, Message, Request, Service
 from aisexec.services.data.evt import codec
@@ -52,7 +51,6 @@ class Evt(Service):
         self.channels = Channels()
         self.retained = RetainedEvents(EVT_TOMBSTONES_MAX)
         self.connections = Connections(context, read_limits(context.map), self.retained)
-        self._slowing = self.connections.slowing
         self._calls = EvtRequests(context, self.channels, self.retained, self.connections)
         self._expiry = Expiry(context, self.retained)
         self._transfer = Transfer(context, self.retained)
@@ -92,10 +90,6 @@ class Evt(Service):
         """Read the limits again. Connected clients keep their old queue limits."""
         self.connections.set_limits(read_limits(self.context.map))
 
-    def advance_exit(self, stage: Stage) -> None:
-        if stage is Stage.WRITING:  # clients may go on publishing throughout the earlier stages
-            self._slowing.on_exit()
-
     # ------------------------------------------------------------- clients
 
     def requests(self) -> Mapping[int, Request]:
@@ -130,8 +124,8 @@ class Evt(Service):
             Function.STATE: Message(self._on_state, EVT_STATE.size),
             Function.RETAINED: Message(self._on_retained, EVT_PART.size),
             Function.FORGET: Message(self._on_forget, EVT_IDS.size),
-            Function.SLOW: Message(self._on_slow, EVT_NAMED.size),
-            Function.RESUME: Message(self._on_resume, EVT_NAMED.size),
+            Function.SLOW: Message(_ignore, EVT_NAMED.size),
+            Function.RESUME: Message(_ignore, EVT_NAMED.size),
         }
 
     def _on_publish(self, nodeid: int, message: bytes) -> None:
@@ -144,6 +138,8 @@ class Evt(Service):
         if retained:
             retained = self._retain(key, event, head.retention_time)
         self.connections.deliver(key, event, retained=retained, late=False)
+        if not retained:
+            event.compact()
 
     def _retain(self, key: ChannelKey, event: Event, left: int) -> bool:
         """Retain an event for `left` nanoseconds. If the store is full, return False, as all nodes do."""
@@ -210,18 +206,11 @@ class Evt(Service):
         if nodeid == self.context.nodeid:
             self._expiry.on_delivered()
 
-    def _on_slow(self, nodeid: int, message: bytes) -> None:
-        slow = codec.unpack_slow(message)
-        if slow.channel in self.channels:
-            self._slowing.on_message(nodeid, slow)
-
-    def _on_resume(self, nodeid: int, message: bytes) -> None:
-        self._slowing.on_message(nodeid, codec.unpack_resume(message))
-
     def _remove_events(self, event_ids: Iterable[int]) -> None:
         for event_id in event_ids:
             kept = self.retained.remove(event_id)
             if kept is not None:
+                kept.event.compact()
                 self.connections.forget(kept.channel, event_id)
 
     # ------------------------------------------------------------- synchronisation
@@ -232,7 +221,7 @@ class Evt(Service):
             self.channels.quorate_ring = self.context.newest_quorum.of(self._ring_seq)
         self._synchronised = False
         self._failed.update(change.failed)
-        self._slowing.pause()
+        self.connections.pause()
 
     def on_quorum_changed(self) -> None:
         """Record a quorate ring: its channel table takes precedence in a later merge."""
@@ -278,7 +267,7 @@ class Evt(Service):
         self._synchronised = True
         self.on_quorum_changed()
         self._calls.resume()
-        self._slowing.resume()
+        self.connections.resume()
         self._expiry.resume()
         if self.context.nodeid in self._donors:
             self._transfer.start()
@@ -308,16 +297,14 @@ class Evt(Service):
 
     @property
     def wants_token(self) -> bool:
-        return (
-            self._slowing.wants_token
-            or self._calls.wants_token
-            or self._transfer.waits_for_room
-            or self._expiry.wants_token
-        )
+        return self._calls.wants_token or self._transfer.waits_for_room or self._expiry.wants_token
 
     def on_token_passed(self) -> None:
         if self.wants_token:
-            self._slowing.announce()
             self._calls.release_unused()
             self._transfer.send_next()
             self._expiry.expire_due()
+
+
+def _ignore(nodeid: int, message: bytes) -> None:
+    """Accept a message that would otherwise be logged as unknown."""

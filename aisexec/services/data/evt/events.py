@@ -30,7 +30,7 @@ SERIAL_UNIT: Final = 16_000
 class Event:
     """A published event. All clients that have it queued share this object."""
 
-    __slots__ = ("body", "id", "patterns", "priority", "waiting")
+    __slots__ = ("_patterns", "body", "id", "priority", "waiting")
 
     def __init__(self, head: EvtEvent, body: bytes) -> None:
         """`body` is the encoded event, including `head`. Raises BadMessageError for bad pattern sizes."""
@@ -39,7 +39,17 @@ class Event:
         self.body = body
         self.waiting = 0
         """The number of client queues that contain the event."""
-        self.patterns = unpack_patterns(body, head)
+        self._patterns: list[bytes] | None = unpack_patterns(body, head)
+
+    @property
+    def patterns(self) -> list[bytes]:
+        if self._patterns is None:
+            return unpack_patterns(self.body, EVT_EVENT.unpack(self.body))
+        return self._patterns
+
+    def compact(self) -> None:
+        """Free the decoded patterns, which an event that only waits in queues rarely needs again."""
+        self._patterns = None
 
 
 def lost_notice(nodeid: int, publish_time: int) -> Event:

@@ -29,8 +29,11 @@ EVT_CHANNEL_TOMBSTONES_MAX: Final = 256
 EVT_PART_BYTES: Final = 32 * 1024
 """Target size in bytes of a STATE or RETAINED message. The last entry may exceed it."""
 
-QUEUE_STRETCH: Final = 8
-"""The factor on the limits of a queue whose subscriber slows publishers, for the events already under way."""
+EVT_UNFETCHED_TIME_MAX: Final = 65.0
+"""The seconds that events may wait without a fetch before their queue is cut back to its own limits.
+
+The manual promises a minute. The rest is for a program that sleeps for a minute between its fetches.
+"""
 
 
 class EvtLimits(NamedTuple):
@@ -45,9 +48,9 @@ class EvtLimits(NamedTuple):
     retained_bytes: int = 64 * 1024 * 1024
     """Local clients cannot publish a retained event that would take the store above this size."""
     queue_events: int = 16_384
-    """Maximum number of events queued for one connection. Beyond it, the least urgent are lost."""
+    """Events that one connection may always queue. Further ones are its excess: see `excess`."""
     queue_bytes: int = 16 * 1024 * 1024
-    """Maximum bytes of events queued for one connection. Beyond it, the least urgent are lost."""
+    """The same limit in bytes of events."""
     clients_bytes: int = 256 * 1024 * 1024
     """Maximum bytes of queued events and subscriptions for all connections together."""
 

@@ -62,19 +62,7 @@ class Clear(NamedTuple):
     event_id: int
 
 
-class Slow(NamedTuple):
-    """Asks the other nodes to slow their publishers on a channel, until `Resume` or a synchronisation."""
-
-    channel: ChannelKey
-
-
-class Resume(NamedTuple):
-    """Withdraws the sender's `Slow`."""
-
-    channel: ChannelKey
-
-
-ChannelMessage = Open | Release | Unlink | Clear | Slow | Resume
+ChannelMessage = Open | Release | Unlink | Clear
 
 
 class Expire(NamedTuple):

@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from aisexec.services.base.slices import Work
 from aisexec.services.data.evt.events import Event
 from aisexec_ipc.layouts.evt import EvtPriority
 from aisexec_ipc.structure import NamedTuple
@@ -13,31 +14,35 @@ from aisexec_ipc.structure import NamedTuple
 if TYPE_CHECKING:
     from aisexec.services.data.evt.connection import OpenChannel
 
-ENTRY_SIZE: Final = 160
-"""Bytes charged to the budget for one queue entry, or for remembering a delivered retained event."""
+ENTRY_SIZE: Final = 96
+"""The bytes that one queue entry takes: a `Waiting`, and its place in a lane."""
+
+EVENT_SIZE: Final = 192
+"""The bytes that a queued event takes besides its body. An event is charged once for all queues."""
+
+ENTRY_WORK: Final = 3
+"""The cost of examining or dropping one entry, in the unit of `Slices`."""
+
+ENTRIES_PER_PIECE: Final = 256
+"""The entries that `Queue.change` examines together."""
 
 
 class Budget:
     """Accounts for the memory that this node uses for all its clients (evt.clients_bytes)."""
 
     def __init__(self, limit: int) -> None:
-        self.limit = limit
         self.used = 0
+        self.set_limit(limit)
 
-    @property
-    def is_scarce(self) -> bool:
-        """True from three quarters of the limit. The rest is kept for clients within their own limits."""
-        return 4 * self.used >= 3 * self.limit
+    def set_limit(self, limit: int) -> None:
+        self.limit = limit
+        self.excess_limit = 3 * limit // 4
+        """Queues may exceed their own limits up to this use. The rest is kept for the other clients."""
 
-    def take(self, size: int) -> bool:
-        """Charge `size` bytes, or return False if that would exceed the limit."""
-        if self.used + size > self.limit:
-            return False
-        self.used += size
-        return True
 
-    def release(self, size: int) -> None:
-        self.used -= size
+def full_size(event: Event) -> int:
+    """Return the bytes that an entry costs if no other queue has its event."""
+    return ENTRY_SIZE + EVENT_SIZE + len(event.body)
 
 
 class Waiting(NamedTuple):
@@ -59,61 +64,53 @@ class Queue:
         self.budget = budget
         self.events_max = events_max
         self.bytes_max = bytes_max
-        self.stretch = 1
-        """The factor on both limits. It applies only while the budget is not scarce."""
         # Two lanes for each priority: replayed events, then live ones.
-        self.lanes: tuple[deque[Waiting], ...] = tuple(deque() for _ in range(2 * (EvtPriority.LOWEST + 1)))
+        self.lanes: list[deque[Waiting]] = [deque() for _ in range(2 * (EvtPriority.LOWEST + 1))]
+        self._changed: dict[int, deque[Waiting]] = {}
+        """By its number, the front of the lane that `change` is working on. `lanes` has the rest of it."""
         self.events = 0
         self.bytes = 0
 
     def __len__(self) -> int:
-        return sum(map(len, self.lanes))
+        return sum(map(len, self.lanes)) + sum(map(len, self._changed.values()))
 
     @property
-    def is_filling(self) -> bool:
-        """True from half of either limit."""
-        return 2 * self.events >= self.events_max or 2 * self.bytes >= self.bytes_max
+    def has_excess(self) -> bool:
+        """True beyond either limit. A single event may have any size."""
+        return self.events > self.events_max or (self.events > 1 and self.bytes > self.bytes_max)
 
     @property
-    def is_short(self) -> bool:
-        """True up to a quarter of both limits."""
-        return 4 * self.events <= self.events_max and 4 * self.bytes <= self.bytes_max
+    def excess_bytes(self) -> float:
+        """The memory of the entries beyond the limits, if all had the same size. Needs `has_excess`."""
+        allowed_share = min(self.events_max / self.events, self.bytes_max / self.bytes)
+        return (1 - allowed_share) * (self.bytes + self.events * (ENTRY_SIZE + EVENT_SIZE))
 
-    def add(self, waiting: Waiting, *, retained: bool) -> list[Waiting]:
-        """Append an entry to its priority, and return the entries lost for lack of room.
+    def add(self, waiting: Waiting, *, late: bool) -> None:
+        """Append an entry to its priority, regardless of the limits. `late` means that it is replayed."""
+        self._append(waiting, 2 * waiting.event.priority + (not late))
 
-        The newest of the least urgent entries is dropped first. If none is less urgent than the new entry,
-        the new entry itself is lost.
-        """
-        event = waiting.event
-        size = len(event.body)
-        lost = []
-        stretch = 1 if self.budget.is_scarce else self.stretch
-        # An entry displaces only what it needs. The excess of a stretched queue is left to `trim`.
-        events_max = max(self.events_max * stretch, self.events)
-        bytes_max = max(self.bytes_max * stretch, self.bytes)
-        while not retained and (self.events >= events_max or (self.events and self.bytes + size > bytes_max)):
-            victim = self._drop_below(event.priority)
-            lost.append(victim or waiting)
-            if victim is None:
-                return lost
-        if not self.budget.take(self._cost(event)):
-            return [*lost, waiting]
-        self._append(waiting, 2 * event.priority + (not retained))
-        return lost
+    def withdraw(self, waiting: Waiting) -> bool:
+        """Remove the entry that was added last. Return False if it has already been dropped."""
+        for number, lane in enumerate(self.lanes):
+            if lane and lane[-1] is waiting:
+                self._forget(lane.pop(), number)
+                return True
+        return False
 
-    def trim(self) -> list[Waiting]:
-        """Drop and return the least urgent entries that exceed the limits without the stretch."""
-        lost = []
-        while self.events > self.events_max or (self.events > 1 and self.bytes > self.bytes_max):
-            victim = self._drop_below(-1)
-            assert victim is not None
-            lost.append(victim)
-        return lost
+    def drop_excess(self, size: int) -> list[Waiting]:
+        """Drop and return up to about `size` bytes of the excess, newest of the least urgent first."""
+        dropped = []
+        for number in range(len(self.lanes) - 1, 0, -2):
+            for lane in (self.lanes[number], self._changed.get(number)):
+                while lane and size > 0 and self.has_excess:
+                    waiting = lane.pop()
+                    self._forget(waiting, number)
+                    size -= full_size(waiting.event)
+                    dropped.append(waiting)
+        return dropped
 
     def add_notice(self, waiting: Waiting) -> None:
         """Queue a lost-event notice ahead of all live events, regardless of the limits."""
-        self.budget.used += self._cost(waiting.event)
         self._append(waiting, 0)
 
     def take(self, events: int, size: int) -> list[Waiting]:
@@ -122,6 +119,7 @@ class Queue:
         The client drops fetched events when it unsubscribes, so a batch stops before any further event that
         another subscription could still want.
         """
+        assert not self._changed, "a change of the queue is unfinished"
         taken: list[Waiting] = []
         for number, lane in enumerate(self.lanes):
             while lane and len(taken) < events:
@@ -133,32 +131,36 @@ class Queue:
                 taken.append(waiting)
         return taken
 
-    def change(self, fate: Callable[[Waiting], Waiting | None]) -> list[Waiting]:
-        """Replace each entry with `fate(entry)`. Drop and return the entries for which that is None."""
-        dropped = []
-        for number, lane in enumerate(self.lanes):
-            for _ in range(len(lane)):
-                waiting = lane.popleft()
-                changed = fate(waiting)
-                if changed is None:
-                    self._forget(waiting, number)
-                    dropped.append(waiting)
-                else:
-                    lane.append(changed)
-        return dropped
+    def change(self, fate: Callable[[Waiting], Waiting | None]) -> Work:
+        """Replace each entry with `fate(entry)`, or drop it if that is None.
 
-    def _drop_below(self, priority: int) -> Waiting | None:
-        for number in range(len(self.lanes) - 1, 2 * priority + 1, -2):
-            if self.lanes[number]:
-                victim = self.lanes[number].pop()
-                self._forget(victim, number)
-                return victim
-        return None
+        Between two pieces, entries may be added and dropped, but not taken. A new change may replace an
+        unfinished one.
+        """
+        while self._changed:
+            number, front = self._changed.popitem()
+            self.lanes[number].extendleft(reversed(front))
+        for number, lane in enumerate(self.lanes):
+            if not lane:
+                continue
+            front = self._changed[number] = deque()
+            while count := min(len(lane), ENTRIES_PER_PIECE):
+                for _ in range(count):
+                    waiting = lane.popleft()
+                    changed = fate(waiting)
+                    if changed is None:
+                        self._forget(waiting, number)
+                    else:
+                        front.append(changed)
+                if lane:
+                    yield count * ENTRY_WORK
+            self.lanes[number] = self._changed.pop(number)
 
     def _cost(self, event: Event) -> int:
-        return ENTRY_SIZE + (0 if event.waiting else len(event.body))
+        return ENTRY_SIZE if event.waiting else full_size(event)
 
     def _append(self, waiting: Waiting, lane: int) -> None:
+        self.budget.used += self._cost(waiting.event)
         self.lanes[lane].append(waiting)
         waiting.event.waiting += 1
         if lane % 2:
@@ -167,7 +169,7 @@ class Queue:
 
     def _forget(self, waiting: Waiting, lane: int) -> None:
         waiting.event.waiting -= 1
-        self.budget.release(self._cost(waiting.event))
+        self.budget.used -= self._cost(waiting.event)
         if lane % 2:
             self.events -= 1
             self.bytes -= len(waiting.event.body)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 
 from aisexec.limits import LOG_INTERVAL
 from aisexec.services.base.calls import request_table, requested_name, with_client_state
@@ -189,16 +190,17 @@ class EvtRequests:
 
     def _on_close(self, conn: Connection, message: bytes) -> None:
         channel = conn.opens.get(EVT_CHANNEL_REQUEST.unpack(message).channel)
-        if channel is not None:
-            self._closed([self.connections.close(channel)])
-        error = CsError.BAD_HANDLE if channel is None else CsError.OK
-        self._answer(conn, EvtRequest.CHANNEL_CLOSE, error)
+        if channel is None:
+            self._answer(conn, EvtRequest.CHANNEL_CLOSE, CsError.BAD_HANDLE)
+            return
+        answer = partial(self._answer, conn, EvtRequest.CHANNEL_CLOSE, CsError.OK)
+        self._closed([self.connections.close(channel, answer)])
 
     def _on_abandon(self, conn: Connection, message: bytes) -> None:
         """Cancel an open that timed out in the client, or close the channel if it has completed."""
         number = EVT_CHANNEL_REQUEST.unpack(message).channel
         if number in conn.opens:
-            self._closed([self.connections.close(conn.opens[number])])
+            self._closed([self.connections.close(conn.opens[number], lambda: None)])
             return
         for token, pending in self._pending.items():
             if pending.client == conn.client.id and pending.number == number:
@@ -268,7 +270,6 @@ class EvtRequests:
         channel = conn.opens.get(request.channel)
         error = CsError.BAD_HANDLE if channel is None else self._may_publish(channel, request.event)
         event_id, reserved = request.event.event_id, 0
-        slowing = self.connections.slowing
         if channel is not None and error is CsError.OK:
             if not event_id:
                 event_id, reserved = conn.ids.renew(self.ids, self.context.wall_time)
@@ -276,15 +277,10 @@ class EvtRequests:
                 raise BadMessageError(f"event id {event_id} is not reserved for this client")
             if not self._multicast_event(channel, event_id, request.event, message):
                 error = CsError.TRY_AGAIN
-            elif slowing.must_wait(conn):
-                reserved = conn.ids.cut()
         response = EvtPublishResponse(
             EvtRequest.PUBLISH, EVT_PUBLISH_RESPONSE.size, error, event_id, reserved
         )
-        if error is CsError.OK:
-            slowing.respond(conn, EVT_PUBLISH_RESPONSE.pack(response))
-        else:
-            self.context.respond(conn.client.id, EVT_PUBLISH_RESPONSE.pack(response))
+        self.context.respond(conn.client.id, EVT_PUBLISH_RESPONSE.pack(response))
 
     def _on_publish_silently(self, conn: Connection, message: bytes) -> None:
         """Publish an event without a response.
@@ -331,7 +327,6 @@ class EvtRequests:
         event = event._replace(
             event_id=event_id, publish_time=context.wall_time, publisher_node=context.nodeid
         )
-        self.connections.slowing.on_published(channel.conn, channel.channel)
         return context.multicast(pack_publish(channel.channel, event, tail))
 
     def announce(self, channel: bytes, patterns: Sequence[bytes], data: bytes) -> None:
@@ -378,14 +373,13 @@ class EvtRequests:
     def _on_unsubscribe(self, conn: Connection, message: bytes) -> None:
         request = EVT_UNSUBSCRIBE_REQUEST.unpack(message)
         channel = conn.opens.get(request.channel)
-        error = CsError.OK
+        answer = partial(self._answer, conn, EvtRequest.UNSUBSCRIBE)
         if channel is None:
-            error = CsError.BAD_HANDLE
+            answer(CsError.BAD_HANDLE)
         elif request.subscription not in channel.subscriptions:
-            error = CsError.NOT_EXIST
+            answer(CsError.NOT_EXIST)
         else:
-            self.connections.unsubscribe(channel, request.subscription)
-        self._answer(conn, EvtRequest.UNSUBSCRIBE, error)
+            self.connections.unsubscribe(channel, request.subscription, partial(answer, CsError.OK))
 
     def _on_clear(self, conn: Connection, message: bytes) -> None:
         request = EVT_CLEAR_REQUEST.unpack(message)
@@ -409,7 +403,7 @@ class EvtRequests:
         answer = EvtLimitResponse(
             EvtRequest.LIMIT_GET, EVT_LIMIT_RESPONSE.size, CsError.OK, self.connections.limits.channels
         )
-        self.connections.slowing.respond(conn, EVT_LIMIT_RESPONSE.pack(answer))
+        self.context.respond(conn.client.id, EVT_LIMIT_RESPONSE.pack(answer))
 
     def done(self, token: int, error: CsError) -> None:
         """Answer the request with this token, unless its client has left."""

@@ -6,11 +6,12 @@ from typing import Any
 
 from aisexec.services.data.evt import engine
 from aisexec.services.data.evt.codec import unpack_clear
+from aisexec.services.data.evt.connection import Connection
 from aisexec.services.data.evt.connections import Connections
 from aisexec.services.data.evt.engine import Evt
+from aisexec.services.data.evt.excess import Excess
 from aisexec.services.data.evt.queue import Queue, Waiting
 from aisexec.services.data.evt.requests import EvtRequests
-from aisexec.services.data.evt.slowing import Slowing
 from aisexec.services.data.evt.transfer import Transfer
 from aisexec_ipc.errors import CsError
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
@@ -66,9 +67,19 @@ def _evt_merge_untold() -> Patches:
     return [(Connections, "warn_of_partition", lambda self, keys: None)]
 
 
-@mutation("evt-never-slowed", "publishers are not slowed for a subscriber", "event subscribers")
-def _evt_never_slowed() -> Patches:
-    return [(Slowing, "must_wait", lambda self, conn: False)]
+@mutation("evt-no-buffer", "no queue may exceed its own limits", "event subscribers")
+def _evt_no_buffer() -> Patches:
+    return [(Excess, "_has_stopped", lambda self, conn: True)]
+
+
+@mutation("evt-overflow-untold", "subscribers are not told of an overflow", "event subscribers")
+def _evt_overflow_untold() -> Patches:
+    return [(Connection, "lose", lambda self, waiting: None)]
+
+
+@mutation("evt-excess-stays", "a queue's excess takes the memory of other subscribers", "event subscribers")
+def _evt_excess_stays() -> Patches:
+    return [(Excess, "on_exceeded", lambda self, conn, size: None)]
 
 
 @mutation("evt-no-transfer", "merging partitions do not exchange their retained events", "event retention")

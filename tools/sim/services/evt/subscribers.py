@@ -2,6 +2,7 @@
 
 This covers events delivered after the subscription was acknowledged, and earlier ones that are still retained
 then. Channels that are ever unlinked are exempt. A node multicasts every event that it has accepted.
+`overflow` says which events a subscriber may lose.
 
 If only another partition has delivered an event, the subscriber gets a lost-event notice after the merge.
 """
@@ -14,6 +15,7 @@ from collections.abc import Container
 from aisexec_tools.sim.checkers.calls import Call, ClientHistory, programs, serial, snapshots_of
 from aisexec_tools.sim.cluster.history import Answered, Delivered, History, Incarnation, Submitted, Violation
 from aisexec_tools.sim.services.evt.delivery import notices, taken
+from aisexec_tools.sim.services.evt.overflow import Overflow
 from aisexec_tools.sim.services.evt.retention import CLOCK_TOLERANCE
 
 PROPERTY = "event subscribers"
@@ -37,19 +39,25 @@ def check(history: History) -> None:
             continue
         number, name, answer = since
         got = {entry.message for entry in taken(program) if entry.channel == number}
-        for place, record in delivered.at[program.incarnation]:
+        here = delivered.at[program.incarnation]
+        events = [(record.at, messages[record.message].about[2]) for _, record in here]
+        clients = sum(other.incarnation == program.incarnation for other in using)
+        overflow = Overflow(history, program, events, clients)
+        for place, record in here:
             call = messages[record.message]
             if call.about[1] != name or call.about[2] in got:
                 continue
             assert call.answer is not None
             late = place < delivered.answers[id(answer)]
             lasts = delivered.first[record.message] + call.about[3] / 1e9 * (1 - CLOCK_TOLERANCE) > answer.at
-            if not late or (lasts and call.answer.result[0] not in cleared):
+            if late and not (lasts and call.answer.result[0] not in cleared):
+                continue
+            if objection := "it is retained" if late else overflow.objection(record.at):
                 raise Violation(
                     PROPERTY,
                     f"{program} has subscribed to {name!r} at {answer.at:.6f} and never gets"
                     f" #{call.about[2]}, which its node delivers at {record.at:.6f}, retained for"
-                    f" {call.about[3] / 1e9} s",
+                    f" {call.about[3] / 1e9} s, although {objection}",
                     (answer, record),
                 )
         told = [notice.answer.at for notice in notices(program) if notice.channel == number]

@@ -8,8 +8,8 @@ from aisexec.icmap import u32
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import evt
 from aisexec_ipc.layouts.evt import EvtRequest
-from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
-from tests.unit.services.data.evt.support import Cluster, pack, publish_request
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from tests.unit.services.data.evt.support import EVERYTHING, Cluster, pack, publish_request
 
 STEP = 0.002
 """The seconds of one step, and so the time that a message needs to the other nodes."""
@@ -21,8 +21,8 @@ WINDOW = 256 * 1024
 class Program:
     """One connection with an open channel."""
 
-    def __init__(self, stage, nodeid, name, pid):
-        self.client = stage.cluster[nodeid].client(pid)
+    def __init__(self, stage, nodeid, name):
+        self.client = stage.cluster[nodeid].client()
         self.context = self.client.node.context
         self.handlers = self.client.node.evt.requests()
         assert self.client.open(1, name) is CsError.OK
@@ -40,22 +40,18 @@ class Program:
 
 
 class Publisher(Program):
-    """Publishes `count` events as fast as it may, up to `per_step` in a step.
+    """Publishes `count` events as fast as it may, up to `per_step` in a step."""
 
-    With `confirms`, it ends each window with LIMIT_GET, as the Python library does for concurrent tasks.
-    """
-
-    def __init__(self, stage, nodeid, count, *, size=100, name=b"news", pid=None, confirms=False):
-        super().__init__(stage, nodeid, name, pid)
+    def __init__(self, stage, nodeid, count, *, size=100, name=b"news", patterns=()):
+        super().__init__(stage, nodeid, name)
         self.context.answers.clear()
         self.left = count
         self.per_step = min(200, 2**20 // (size + 1))
         self.data = bytes(size)
-        self.confirms = confirms
+        self.patterns = patterns
         self.ids = iter(())
         self.unconfirmed = 0
         self.waits_since = None
-        self.longest_wait = 0.0
         self.waited = 0.0
 
     @property
@@ -73,30 +69,25 @@ class Publisher(Program):
             return True
         if (answer := self.response()) is None:
             return False
-        wait = self.context.now - self.waits_since
-        self.longest_wait = max(self.longest_wait, wait)
-        self.waited += wait
+        self.waited += self.context.now - self.waits_since
         self.waits_since = None
         self.unconfirmed = 0
         head = RESPONSE_HEADER.unpack(answer)
         assert head.error == CsError.OK
-        if head.id == EvtRequest.PUBLISH and (response := evt.EVT_PUBLISH_RESPONSE.unpack(answer)).reserved:
+        if (response := evt.EVT_PUBLISH_RESPONSE.unpack(answer)).reserved:
             self.ids = iter(range(response.event_id + 1, response.event_id + 1 + response.reserved))
         return True
 
     def publish(self):
         self.unconfirmed += evt.EVT_PUBLISH_REQUEST.size + len(self.data)
-        if self.confirms and self.unconfirmed > WINDOW:
-            self.waits_since = self.context.now
-            self.send(EvtRequest.LIMIT_GET, pack(REQUEST_HEADER, EvtRequest.LIMIT_GET))
-            return
         event_id = next(self.ids, 0)
         call = EvtRequest.PUBLISH_SILENTLY
         if not event_id or self.unconfirmed > WINDOW:
             call = EvtRequest.PUBLISH
             self.waits_since = self.context.now
         self.left -= 1
-        self.send(call, publish_request(1, self.data, event_id=event_id, call=call))
+        self.send(call, publish_request(1, self.data, self.patterns, event_id=event_id, call=call))
+        self.may_continue()
 
 
 class Subscriber(Program):
@@ -104,9 +95,9 @@ class Subscriber(Program):
 
     is_busy = False
 
-    def __init__(self, stage, nodeid, seconds, *, name=b"news", pid=None, has_read=True):
-        super().__init__(stage, nodeid, name, pid)
-        assert self.client.subscribe(1) is CsError.OK
+    def __init__(self, stage, nodeid, seconds, *, name=b"news", filters=EVERYTHING, has_read=True):
+        super().__init__(stage, nodeid, name)
+        assert self.client.subscribe(1, 1, filters) is CsError.OK
         if has_read:
             self.client.take()
         self.context.answers.clear()

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from aisexec.services.base.messages import EXEC_HEADER
+from aisexec.services.base.messages import EXEC_HEADER, exec_id
 from aisexec.services.base.service import Client
+from aisexec.services.data.evt.codec import EVT_NAMED, pack_channel_message
 from aisexec.services.data.evt.engine import Evt
+from aisexec.services.data.evt.messages import ChannelKey, Release
 from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Layout
@@ -43,12 +45,18 @@ def publish_request(
     return pack(evt.EVT_PUBLISH_REQUEST, call, channel, event, tail=tail)
 
 
+def message_of_2_1(function: int, key: ChannelKey) -> bytes:
+    """Return SLOW or RESUME, which only 2.1.0 sends."""
+    named = EVT_NAMED.unpack(pack_channel_message(Release(key)))
+    return EVT_NAMED.pack(named._replace(header=named.header._replace(id=exec_id(Evt.id, function))))
+
+
 class FakeClient:
     """A client connected to one node. `channel` arguments are its own handle numbers."""
 
-    def __init__(self, node: Node, id: int, pid: int | None = None) -> None:
+    def __init__(self, node: Node, id: int) -> None:
         self.node = node
-        self.client = Client(id, id if pid is None else pid, 0, 0)
+        self.client = Client(id, id, 0, 0)
         node.evt.on_connected(self.client)
 
     def call(self, request: bytes) -> bytes:
@@ -153,9 +161,9 @@ class Node:
         self.read = 0
         self._programs = 0
 
-    def client(self, pid: int | None = None) -> FakeClient:
+    def client(self) -> FakeClient:
         self._programs += 1
-        return FakeClient(self, self._programs, pid)
+        return FakeClient(self, self._programs)
 
     def deliver(self, nodeid: int, message: bytes) -> None:
         self.evt.messages()[EXEC_HEADER.unpack(message).id & 0xFFFF].handler(nodeid, message)

@@ -338,6 +338,9 @@ def test_retained_events_are_deleted_with_their_channel() -> None:
 
 # Slow subscribers.
 
+UNFETCHED = 70.0
+"""After these seconds without a fetch, a queue may not exceed its own limits."""
+
 
 def test_slow_subscriber_loses_the_least_urgent_events_and_is_notified() -> None:
     cluster = Cluster(1, queue_events=u32(4))
@@ -345,6 +348,7 @@ def test_slow_subscriber_loses_the_least_urgent_events_and_is_notified() -> None
     for priority in (2, 2, 3, 3, 1, 3, 1, 1, 1, 1):
         slow.publish(1, b"%d" % priority, priority=priority)
         quick.take()
+        cluster.pass_time(UNFETCHED)
     events = slow.take()
     assert [data for *_, data in events] == [b"", b"1", b"1", b"1", b"1"]
     assert events[0][:3] == (1, 1, evt.EVENT_ID_LOST)
@@ -357,6 +361,7 @@ def test_lost_event_notice_has_the_specified_pattern() -> None:
     cluster = Cluster(1, queue_events=u32(1))
     client = listener(cluster, 1)
     client.publish(1)
+    cluster.pass_time(UNFETCHED)
     client.publish(1)
     answer = client.call(pack(evt.EVT_TAKE_REQUEST, EvtRequest.EVENTS_TAKE, 1, 0))
     ((_, event),) = evt.unpack_taken(answer)
@@ -368,6 +373,7 @@ def test_queues_are_bounded_in_bytes() -> None:
     client = listener(cluster, 1)
     for _ in range(20):
         client.publish(1, bytes(1000))
+        cluster.pass_time(UNFETCHED)
     assert len(client.take()) == 10  # nine events and the lost-event notice
     client.publish(1, bytes(20_000))
     assert len(client.take()) == 1  # an empty queue accepts an event of any size
@@ -823,5 +829,7 @@ def test_exit_of_a_subscriber_examines_each_unread_event_once() -> None:
     assert cluster[1].evt.counters()["waiting_events"] == events
     with function_calls("aisexec") as calls:
         cluster[1].evt.on_disconnected(client.client)
+        while not cluster[1].context.slices.is_idle:
+            cluster[1].context.pass_time(0.01)
     assert calls.total() < 5 * events + 30 * channels
     assert cluster[1].evt.counters()["clients_bytes"] == 0

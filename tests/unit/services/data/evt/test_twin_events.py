@@ -11,7 +11,6 @@ from aisexec.icmap import u32
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.data.evt import engine
 from aisexec.services.data.evt._events import EventMessages, EventRequests
-from aisexec.services.data.evt.slowing import DELAY_MAX
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import evt
 from aisexec_ipc.layouts.evt import EvtFilterType, EvtOpenFlag, EvtRequest
@@ -63,7 +62,6 @@ def subscribe(draw: random.Random, client: FakeClient) -> None:
     filters = [
         (draw.choice(tuple(EvtFilterType)), draw.choice(PATTERNS)) for _ in range(draw.choice((0, 1, 1, 2)))
     ]
-    client.node.cluster.pass_time(DELAY_MAX)  # a delayed response must not be taken for this call's
     client.subscribe(draw.choice((1, 2)), draw.choice((1, 2, 3)), filters)
 
 
@@ -85,7 +83,7 @@ def run_workload(seed: int) -> list[object]:
         what(draw, client)
         client.node.context.room = 1000
         if draw.random() < 0.03:
-            cluster.pass_time(DELAY_MAX)
+            cluster.pass_time(draw.choice((0.1, 0.1, 70.0)))
             client.unsubscribe(1, draw.choice((1, 2)))
         if draw.random() < 0.7:
             try:
@@ -96,7 +94,7 @@ def run_workload(seed: int) -> list[object]:
     for node in cluster.nodes.values():
         context = node.context
         output += [context.answers, context.events, context.closed, context.sent, node.evt.counters()]
-        output += [(c.notified, c.lost, c.pace, c.queue.events, c.queue.bytes) for c in node.evt.connections]
+        output += [(c.notified, c.lost, c.queue.events, c.queue.bytes) for c in node.evt.connections]
     return output
 
 
