@@ -19,7 +19,6 @@ cdef class NodeState(Batches):
     cdef public object next_journal_step
     cdef public long long expected_requests
     cdef public bint must_pace_clients
-    cdef public double message_expected_at
 
     cdef double next_due(self) noexcept
     cpdef object next_timer(self)

@@ -35,8 +35,6 @@ class NodeState(Batches):
     """The calls of `Context.expect_request` since the turn last reset this count."""
     must_pace_clients: bool
     """True if `Context.pace_clients` has been called since then."""
-    message_expected_at: float
-    """The time of the last call of `Context.expect_message`."""
 
     def next_timer(self) -> float | None:
         """Return the time at which `handle_timer` must be called next."""

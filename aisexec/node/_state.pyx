@@ -21,7 +21,6 @@ cdef class SyncState:
 cdef class NodeState(Batches):
     def __cinit__(self):
         self.alarm_at = INFINITY
-        self.message_expected_at = -INFINITY
 
     cdef double next_due(self) noexcept:
         cdef int slot = self.core.timers.first()

@@ -16,9 +16,6 @@ def note_rotation(core: Core, frame: bytes) -> None:
     Do nothing unless `frame` is the next token of an operational ring.
     """
 
-def note_last_visit(core: Core, frame: bytes) -> None:
-    """After `note_rotation`, also count the next member's new messages as safe if all members have them."""
-
 def send_early(core: Core, frame: bytes, reserve: int, only_agreed: bool = False, tolerated: int = 0) -> bool:
     """Number and multicast all queued packets while the token in `frame` is delayed for more messages.
 

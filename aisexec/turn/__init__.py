@@ -28,8 +28,6 @@ longest holds. Those marked † apply only if all nodes run aisexec.
   each with only two nodes, or if the client misses its wait. The wait for the disk then adds up to one fsync
   to each write. If all disks are slower than a rotation, the wait for a busy reader also delays the writers.
   After a commit, the node sends one message early, and waits for a second one within these limits.
-* Replies † (`pacing`): the same wait for a client, after it got a request or a reply of
-  `saMsgMessageSendReceive`. It has its own backoff, and counts towards the same limit.
 * Idle ring † (`totem._visit`): the `hold` timeout, on the node that is likely to send next. corosync instead
   passes an idle token 30 more times, and then every sender must request it from the representative. Setting
   `seqno_unchanged_const` restores that, and turns off the rule for expected messages.

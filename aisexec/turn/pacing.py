@@ -25,11 +25,8 @@ After a commit, the other members have each sent a report of their write, so the
 not apply. The node still sends one message early, such as a job's `ack`, and waits for the client's next one
 within the same limits (`Turn.wait_for_second_call`).
 
-Replies: a node that gives a client a request or a reply of `saMsgMessageSendReceive` waits in the same way
-for the client's next message. For a while afterwards, it delivers what a token makes safe before it passes
-that token on, because only the delivery shows whether the next request or reply has come.
-If the next member is the sender, this node is the last to get the token, and needs no second visit to know
-that the message is safe. That saves the third rotation of a call.
+The token does not wait for the reply to `saMsgMessageSendReceive`. A server works before it replies, and the
+other nodes' calls would wait for that work.
 """
 
 from __future__ import annotations
@@ -115,9 +112,6 @@ DISK_IN_USE: Final = 2.0
 
 Only the delivery shows whether they cause another write, for which the token should wait.
 """
-
-REPLIES_IN_USE: Final = 2.0
-"""For this many rotations after a service has expected a message, delivery precedes the token's passing."""
 
 TENTATIVE_MAX: Final = 0.001
 """The seconds for which clients may keep cancelling tentative messages, as in a loop of unlock and relock,

@@ -41,9 +41,9 @@ TRIPS = {
     "volatile job": (1.0, 2.0),
     "durable job": (1.0, 4.0),
     "saMsgMessageSend": (1.0, 1.1),
-    "saMsgMessageSendReceive": (2.05, 2.27),
+    "saMsgMessageSendReceive": (4.33, 2.35),
     "stream of saMsgMessageSendAsync": (0.07, 0.95),
-    "stream with its reader": (0.14, 1.0),
+    "stream with its reader": (0.16, 1.02),
     "lock on a new name": (1.06, 4.0),
 }
 

@@ -77,9 +77,7 @@ CALLS = (
         Call("durable job", "durable_job", REDIS, _rate(1.4, REDIS), is_durable=True),
         Call("volatile job", "job", REDIS, _rate(1, REDIS)),
         Call("`saMsgMessageSend`", "send", REDIS, _rate(1, REDIS), server="read"),
-        Call(
-            "`saMsgMessageSendReceive`", "ask", REDIS, _at_most(2.2, "rotations") + _NO_SLOWER, server="reply"
-        ),
+        Call("`saMsgMessageSendReceive`", "ask", REDIS, server="reply"),
         Call("stream of `saMsgMessageSendAsync`", "stream", REDIS, _NO_SLOWER, Driver.QUEUE_C),
         Call("stream with its reader", "read_stream", REDIS, _NO_SLOWER, Driver.QUEUE_C),
     ),

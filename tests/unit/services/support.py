@@ -173,8 +173,6 @@ class StageContext:
 
     def pace_clients(self) -> None: ...
 
-    def expect_message(self) -> None: ...
-
     def store_expected_votes(self, votes: int) -> None:
         self.stored_votes.append(votes)
 

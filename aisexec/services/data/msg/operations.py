@@ -185,8 +185,6 @@ class Operations:
             if queue.durable:
                 self._changed(queue)
             self._calls.reading.arrived(queue)
-            if sender_id and self._calls.reading.of(queue) is not None:
-                self._context.expect_message()  # the reply
             if queue.flags & WORK_QUEUE:
                 self._work.dispatch(queue.name)
         if table.crossed:
@@ -209,7 +207,6 @@ class Operations:
             if awaited.nodeid == self._context.nodeid:
                 stored = MSG_STORED.pack(head._replace(sender_id=0)) + reply.tail if fits else b""
                 waits.end(head.sender_id, error, stored, head.message)
-                self._context.expect_message()  # the caller's next request
                 if not fits:
                     waits.cancel(head.sender_id)  # has no effect, but is part of protocol version 3
         if nodeid == self._context.nodeid:

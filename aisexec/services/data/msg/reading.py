@@ -367,16 +367,6 @@ class Reading:
     def _on_removal_timer(self) -> None:
         self.send_removals()
 
-    def send_removals_early(self) -> None:
-        """Let removals that are due soon travel with a reply.
-
-        The token does not wait for the next reply if it finds them queued.
-        """
-        alarm = self._alarm
-        if alarm is not None and alarm.pending and alarm.due - self._context.now < REMOVAL_DELAY / 2:
-            alarm.cancel()
-            self.send_removals()
-
     def send_removals(self) -> int:
         """Multicast the removal of newly read messages, and return the Taken message's serial number."""
         serial = self._outbox.next_serial()

@@ -563,7 +563,6 @@ class Requests:
             conn.stream = None
             conn.in_flight += 1
             self._answer(conn, request.id, CsError.OK)
-        self.reading.send_removals_early()
         pending = Pending(conn, request.id, request.invocation, not request.flags)
         self._submit_message(pending, Function.REPLY, 0, request.sender_id, about, tail)
 
