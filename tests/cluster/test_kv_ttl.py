@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import sys
+import time
 
 import pytest
 
@@ -11,6 +13,9 @@ import libais
 from aisexec_ipc import kv as wire
 from aisexec_tools.testing import dev_node
 from libais import kv
+from tests.harness.config_file import Settings
+from tests.harness.inside import inside
+from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
@@ -46,6 +51,33 @@ def test_key_expires_unless_a_later_put_replaces_its_ttl(store):
     assert store.get("short", revision=revision).mod_revision == revision
     wait_until(lambda: store.get("short") is None, TIMEOUT, "the key has expired")
     assert [store.get(key).value for key in ("kept", "extended")] == [b"new", b"new"]
+
+
+def lifetime(store, ttl):
+    """Return the seconds until a new key is deleted. A watch leaves the ring idle."""
+    began = time.monotonic()
+    revision = store.put("timed", "v", ttl=ttl)
+    with store.watch("timed", revision=revision + 1) as deletions:
+        next(iter(deletions))
+    return time.monotonic() - began
+
+
+def test_key_expires_on_time_on_a_development_node(store):
+    assert 2 <= lifetime(store, 2) <= bound(2.5)
+
+
+def test_key_expires_on_time_after_a_reload_has_raised_the_token_timeout(new_cluster):
+    totem = {"token": 1000, "token_coefficient": 0}
+    nodes = new_cluster("aa", Settings(totem=totem, quorum={"provider": "corosync_votequorum"}))
+    nodes.start()
+    with inside(nodes[1]), libais.connect(timeout=TIMEOUT) as cluster:
+        cluster.kv.put("first", "v")
+        for node in nodes.nodes.values():
+            text = node.configuration.read_text()
+            assert " token: 1000\n" in text
+            node.configuration.write_text(text.replace(" token: 1000\n", " token: 10000\n"))
+        nodes[1].run([sys.executable, "-m", "aisexec_tools.corosync.cfgtool", "-R"])
+        assert 5 <= lifetime(cluster.kv, 5) <= bound(5.5)
 
 
 def test_refreshed_key_keeps_one_lease(store):

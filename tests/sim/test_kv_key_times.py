@@ -1,5 +1,7 @@
 """A key with a ttl keeps its remaining time through changes of the ring, and never expires early."""
 
+from dataclasses import replace
+
 import pytest
 
 from aisexec_ipc import kv
@@ -99,14 +101,13 @@ def test_node_that_has_missed_a_renewal_does_not_end_the_key_early(servers):
     assert ask(kv.Range(b"k")).total == 0
 
 
-@pytest.mark.parametrize("interval", [None, 1.2, 2.0])
-def test_key_expires_on_time_in_a_ring_that_holds_its_token(monkeypatch, interval):
-    monkeypatch.setitem(PROGRAMS, kv.SERVICE_NAME, StoreClient)
-    servers = Servers(*SETUPS["three"], token=3000)
-    watcher = servers.clients[3]
-    watcher.ask(kv.Watch(b"k"))
+def lifetime(servers, *, interval=None, meanwhile=lambda: None):
+    """Return the seconds until a new key is deleted. Another key is written at each `interval`."""
+    watcher = servers.clients[max(servers.clients)]
     began = servers.now
-    put_with_ttl(servers.clients[2].ask, TTL)
+    put_with_ttl(servers.clients[min(2, len(servers.clients))].ask, TTL)
+    watcher.ask(kv.Watch(b"k"))
+    meanwhile()
 
     def is_deleted():
         results = (answer.result for answer in watcher.answers if isinstance(answer.result, kv.Changes))
@@ -115,4 +116,37 @@ def test_key_expires_on_time_in_a_ring_that_holds_its_token(monkeypatch, interva
     while not servers.wait(is_deleted, interval or 2 * TTL):
         assert servers.now < began + 2 * TTL
         servers.write(1, b"other", b"")
-    assert TTL <= servers.now - began <= TTL + 0.5
+    return servers.now - began
+
+
+@pytest.mark.parametrize("interval", [None, 1.2, 2.0])
+def test_key_expires_on_time_in_a_ring_that_holds_its_token(monkeypatch, interval):
+    monkeypatch.setitem(PROGRAMS, kv.SERVICE_NAME, StoreClient)
+    assert TTL <= lifetime(Servers(*SETUPS["three"], token=3000), interval=interval) <= TTL + 0.5
+
+
+@pytest.mark.parametrize("idle", [0.0, 1.0, 4.25])
+def test_key_expires_on_time_on_a_single_node(monkeypatch, idle):
+    """Its messages do not move the token."""
+    monkeypatch.setitem(PROGRAMS, kv.SERVICE_NAME, StoreClient)
+    servers = Servers(1, "", "", token=10_000)
+    servers.pass_time(idle)
+    assert TTL <= lifetime(servers) <= TTL + 0.5
+
+
+@pytest.mark.parametrize(("old", "new"), [(1000, 10_000), (10_000, 1000)])
+def test_key_expires_on_time_after_a_reload_has_changed_the_token_timeout(monkeypatch, old, new):
+    monkeypatch.setitem(PROGRAMS, kv.SERVICE_NAME, StoreClient)
+    model = Servers(*SETUPS["three"], token=new).nodes[1]
+    times = {key: value for key, value in model.options.keys.items() if "totem." in key}
+    servers = Servers(*SETUPS["three"], token=old)
+
+    def reload():
+        servers.pass_time(1.8)
+        for node in servers.nodes.values():
+            node.config_files.settings = model.config_files.settings
+            node.options = replace(node.options, keys={**node.options.keys, **times})
+        servers.nodes[1].reload()
+
+    assert TTL <= lifetime(servers, meanwhile=reload) <= TTL + 0.5
+    assert servers.nodes[1].executive.totem.core.configured.hold == model.config_files.settings.hold

@@ -29,8 +29,24 @@ class ServingClock:
         """The seconds for which the store is known to have taken writes."""
         self._counted_until: float | None = None
         """The time up to which `counted` is complete, or None while the clock is stopped."""
-        self._token_pause = 0.0
+        self._earlier_hold = 0.0
+        """The value of `_hold` at `_counted_until`. A reload may have shortened it since."""
+
+    @property
+    def _hold(self) -> float:
+        """The seconds for which an idle ring holds its token."""
+        return self._context.map.number("runtime.config.totem.hold", HOLD_DEFAULT) / 1000
+
+    @property
+    def _token_pause(self) -> float:
         """The most seconds between two visits of a working ring's token."""
+        return max(self._hold, self._earlier_hold) + ROTATION_MAX
+
+    @property
+    def _worked_until(self) -> float:
+        """The latest time at which the ring is known to have worked. A single node needs no token to send."""
+        context = self._context
+        return context.now if len(context.members) == 1 else context.rotation_began_at
 
     @property
     def _step_max(self) -> float:
@@ -44,8 +60,7 @@ class ServingClock:
     def start(self) -> None:
         """Count from now, unless the clock is running."""
         if self._counted_until is None:
-            hold = self._context.map.number("runtime.config.totem.hold", HOLD_DEFAULT) / 1000
-            self._token_pause = hold + ROTATION_MAX
+            self._earlier_hold = self._hold
             self._counted_until = self._context.now
 
     def on_ring_lost(self) -> None:
@@ -70,17 +85,18 @@ class ServingClock:
         if not self._takes_writes():
             self._counted_until = self._context.now
             return
-        step = self._context.rotation_began_at - self._counted_until
+        step = self._worked_until - self._counted_until
         if step > 0:
             self._counted_until += step
             # The ring has stalled in a longer step. That still counts a little, in case all are so long.
             self.counted += step if step <= self._step_max else TICK
+            self._earlier_hold = self._hold
 
     def upper_bound(self) -> float:
         """Return the most that `counted` can have reached once it includes the present moment."""
         if self._counted_until is None:
             return self.counted
         now = self._context.now
-        if now - self._counted_until > self._step_max:  # no key may have needed the ticks
+        if now - self._counted_until > TICK:  # no key may have needed the ticks
             self.advance()
         return self.counted + now - self._counted_until
