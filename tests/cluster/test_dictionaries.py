@@ -15,6 +15,7 @@ from libais import ckpt
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT
+from tests.harness.released import BUILD_TIMEOUT, released
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
@@ -53,6 +54,53 @@ def test_one_of_two_pops_gets_the_value(pair):
             assert set(pool.map(pop, pair, [key, key])) == {key.encode(), None}
     with pytest.raises(KeyError):
         pair[0].pop(KEYS[0])
+
+
+@pytest.mark.parametrize("size", [0, 1_000_000, 1_000_001, 3_000_000])
+def test_pop_returns_a_write_that_comes_just_before_its_deletion(pair, monkeypatch, size):
+    state, writer = pair
+    new, take = os.urandom(size), ckpt.Mapping._take
+
+    def write_and_take(mapping, key):
+        writer[key] = new
+        return take(mapping, key)
+
+    monkeypatch.setattr(ckpt.Mapping, "_take", write_and_take)
+    writer.update(one=b"old", two=b"old")
+    assert state.pop("two") == new
+    assert state.popitem() == ("one", new)
+    assert not writer
+
+
+def test_last_write_is_popped_or_stays(new_cluster):
+    nodes = new_cluster("aa", Settings(quorum={"provider": "corosync_votequorum"}))
+    nodes.start()
+    with inside(nodes[1]), libais.connect(timeout=TIMEOUT) as one, ThreadPoolExecutor(1) as pool:
+        state = one.settings("state", durable=True)
+        with inside(nodes[2]), libais.connect(timeout=TIMEOUT) as two:
+            writer = two.settings("state", durable=True)
+            for key in KEYS[:50]:
+                state[key] = b"old"
+                write = pool.submit(writer.__setitem__, key, b"new")
+                popped = state.pop(key)
+                write.result()
+                assert (popped, writer.get(key)) in ((b"old", b"new"), (b"new", None))
+
+
+@pytest.mark.previous_release
+@pytest.mark.timeout(BUILD_TIMEOUT + 120)
+def test_pop_works_on_both_nodes_of_a_mixed_ring(new_cluster):
+    nodes = new_cluster("aa", Settings(checkout=released()))
+    nodes[2].install(None)
+    nodes.start()
+    with inside(nodes[1]), ckpt.Handle() as old, inside(nodes[2]), ckpt.Handle() as new:
+        states = old.mapping("state"), new.mapping("state")
+        for state, other in states, states[::-1]:
+            state.update(short=b"value", long=bytes(2_000_000))
+            assert (state.pop("long"), state.popitem()) == (bytes(2_000_000), ("short", b"value"))
+            other["last"] = b""
+            assert other.popitem() == ("last", b"")
+            assert not other
 
 
 def test_other_methods_skip_a_key_that_is_deleted_meanwhile(node, pair):

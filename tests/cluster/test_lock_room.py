@@ -60,6 +60,16 @@ def full(acquire):
         lock.release()
 
 
+def test_idle_names_of_other_connections_leave_room(new_cluster):
+    nodes = new_cluster("aa", Settings(extra=f"lck {{\n resources: {ROOM}\n}}\n"))
+    nodes.start()
+    with connect(nodes[1]) as quiet, connect(nodes[2]) as late:
+        for number in range(10 * ROOM):
+            quiet.exclusive(f"name {number}", TIMEOUT).release()
+        with late.exclusive("late", 5) as lock:
+            assert lock.number
+
+
 def test_threads_tasks_and_greenlets_wait_for_room(node):
     def hold(handle, name, sleep):
         with handle.exclusive(name, TIMEOUT) as lock:

@@ -256,6 +256,8 @@ class Lck(Service):
         message = codec.decode_request(data)
         lock = message.to_lock(nodeid)
         self.table.request(message.name, lock)
+        if nodeid == self.context.nodeid:
+            self._requests.on_requested(message.name)
         if not self._synchronised:
             assert not self.table.is_granting
             self._unseen_grants += 1

@@ -136,6 +136,8 @@ class Requests:
         """The session, resource, request id and name of each Open in flight, by serial number."""
         self._new_names: set[bytes] = set()
         """The resources that these will create.  They count towards the limit, as a batch opens many."""
+        self._requested_names: set[bytes] = set()
+        """The resources that the lock requests in flight will bring into use.  They count likewise."""
         self._pending: dict[int, PendingLock] = {}
         """Requests that have no final outcome yet, by serial number."""
         self._tickets = Tickets[PendingLock](context)
@@ -262,13 +264,14 @@ class Requests:
     def _exceeds_open_limits(self, session: Session, name: bytes) -> bool:
         if len(session.opens) >= self.limits.opens:
             return True
-        if self._table.find(name) is not None or name in self._new_names:
+        table, limit = self._table, self.limits.resources
+        if table.find(name) is not None or name in self._new_names:
             return False
-        room = self.limits.resources - len(self._new_names)
         if self.counts_idle_names:
-            return self._table.has_resources(room)
-        idle_max = max(LCK_IDLE_NAMES_MAX, self.limits.resources)
-        return self._table.has_in_use(room) or self._table.has_idle(idle_max)
+            return table.has_resources(limit - len(self._new_names))
+        if table.has_in_use(limit - len(self._requested_names)):
+            return True
+        return table.has_idle(max(LCK_IDLE_NAMES_MAX, limit) - len(self._new_names))
 
     def on_opened(self, serial: int, error: CsError) -> None:
         """Report the result of an Open operation to its client, unless the client has disconnected."""
@@ -354,9 +357,16 @@ class Requests:
         self._pending[serial] = PendingLock(
             client, session=session, lock=request.lock, reply=reply, message=outgoing
         )
+        resource = self._table.resources.get(opened.name)
+        if resource is None or not (resource.held or resource.waiting):
+            self._requested_names.add(opened.name)
         self._policy.before_request(opened.name)
         self._outbox.send(outgoing)
         return CsError.OK
+
+    def on_requested(self, name: bytes) -> None:
+        """Note that a local request has reached the table, which counts its resource from now on."""
+        self._requested_names.discard(name)
 
     def _check_lock(
         self, session: Session, request: LckLockRequest, opened: Opened | None, name: bytes
