@@ -270,7 +270,7 @@ static void sending(void)
 		  SA_MSG_MESSAGE_DELIVERED_ACK);
 	CONDITION(saMsgMessageSendAsync, "no such queue or group", handle, 1, &unknown_name, &one, 0);
 	CONDITION(saMsgMessageSendAsync, "group has no queues, and no acknowledgement is requested", handle, 1, &none, &one, 0);
-	CONDITION(saMsgMessageSendAsync, "message exceeds the priority area, and no acknowledgement is requested", handle, 1, &jobs,
+	CONDITION(saMsgMessageSendAsync, "the priority area lacks room, and no acknowledgement is requested", handle, 1, &jobs,
 		  &long_one, 0);
 	NEED(saMsgMessageSendAsync(handle, 1, &jobs, &long_one, SA_MSG_MESSAGE_DELIVERED_ACK));
 	callback("SaMsgMessageDeliveredCallbackT", "not enough space in the priority area");
