@@ -38,7 +38,7 @@ def results(**changes):
 @pytest.mark.parametrize(
     ("result", "shown", "faults"),
     [
-        ({"seconds": SLOW, "lost": 0}, "4.00 / 4 *", []),
+        ({"seconds": SLOW, "lost": 0}, "4.00 / 4 ?", []),
         ({"seconds": USUAL, "lost": 2}, "2.00 / 2 lost 2 *", ["put, round 1: light-job@3 lost 2"]),
         ({"error": "KeyError"}, "failed", ["put, round 1: light-job@3 failed: KeyError"]),
     ],

@@ -59,13 +59,15 @@ def _play_row(row, launchers, directory):
             while not any(map(Path.exists, paths)) and time.monotonic() < end:
                 time.sleep(POLL)
 
+    for number, role in enumerate(row.roles, start=1):
+        start(f"{role.function}{number}@{role.node}", role.node, f"heavy.{role.function}", role.arguments)
+    # The bystanders connect later, and so get only what the heavy programs have left.
+    wait_for(("ready", "json"), READY_TIMEOUT)
     for node in PLACES:
         for kind in BYSTANDERS:
             is_busy = kind == "publisher" and row.publisher_pause
             arguments = {"pause": row.publisher_pause} if is_busy else {}
             start(bystander(kind, node), node, f"bystanders.{kind}", arguments)
-    for number, role in enumerate(row.roles, start=1):
-        start(f"{role.function}{number}@{role.node}", role.node, f"heavy.{role.function}", role.arguments)
     wait_for(("ready", "json"), READY_TIMEOUT)
     (directory / "go.partial").write_text(str(time.monotonic() + row.seconds))
     (directory / "go.partial").rename(directory / "go")

@@ -16,9 +16,12 @@ LONGEST_FACTOR = 2.0
 LONGEST_NOISE = 0.05
 """The same for the longest call, which must exceed the other in most rounds."""
 
+ROUNDS_MIN = 3
+"""With fewer rounds, a slower cell is only doubtful."""
+
 LEGEND = """\
 A cell has the median and the longest call in milliseconds, and any losses.
-The mark * means that it looks worse than before, and ? that it does so only in some rounds."""
+The mark * means that it looks worse than before, and ? that more rounds are needed to tell."""
 
 
 class Cell(NamedTuple):
@@ -54,16 +57,16 @@ def cell(rounds, row, process):
 
 
 def mark(now, before):
-    """Return "*" if the cell looks worse than before, "?" if the rounds disagree, and otherwise ""."""
+    """Return "*" if the cell looks worse than before, "?" if that is doubtful, and otherwise ""."""
     if now.lost > before.lost:
         return "*"
     if not now.rounds or not before.rounds:
         return ""
     pairs = list(zip(now.rounds, before.rounds, strict=False))
     is_slower = _is_slower(now.median, before.median)
-    if is_slower and all(_is_slower(median(ours), median(theirs)) for ours, theirs in pairs):
-        return "*"
-    if 2 * sum(_is_longer(max(ours), max(theirs)) for ours, theirs in pairs) > len(pairs):
+    is_always_slower = all(_is_slower(median(ours), median(theirs)) for ours, theirs in pairs)
+    is_mostly_longer = 2 * sum(_is_longer(max(ours), max(theirs)) for ours, theirs in pairs) > len(pairs)
+    if len(pairs) >= ROUNDS_MIN and (is_always_slower or is_mostly_longer):
         return "*"
     return "?" if is_slower or _is_longer(now.longest, before.longest) else ""
 
@@ -114,7 +117,7 @@ def _heavy_programs(now, before):
 
 def _rate(rounds, row):
     calls = median(sum(result.get("calls", 0) for result in each[row].values()) for each in rounds)
-    return f"{calls / ROWS[row].seconds:,.0f}"
+    return f"{calls / ROWS[row].seconds:,.0f}" if calls else "-"
 
 
 def _line(row, build, cells):
