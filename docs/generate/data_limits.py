@@ -155,7 +155,7 @@ CHECKPOINTS: Final = (
     Limit(
         "Versions that a node keeps for concurrent large reads",
         size(ckpt.CKPT_PINNED_BYTES_MAX),
-        "As for large writes.",
+        "As for large writes. A value that `pop` has deleted never gives way.",
     ),
     Limit(
         "Size of a section id",
@@ -210,7 +210,17 @@ CHECKPOINTS: Final = (
 NO_ROOM: Final = f"{NO_RESOURCES} In Python, a caller that holds no other lock first waits for room."
 
 LOCKS: Final = (
-    setting("Open lock names in the cluster", "lck.resources", NO_ROOM, count(lck.LCK_OPENS_MAX)),
+    setting(
+        "Lock names in the cluster that have a lock or a waiter",
+        "lck.resources",
+        f"{NO_ROOM} Names that are already open can still be locked.",
+        count(lck.LCK_OPENS_MAX),
+    ),
+    Limit(
+        "Open lock names in the cluster without a lock or a waiter",
+        f"{count(lck.LCK_IDLE_NAMES_MAX)}, or `lck.resources` if that is higher",
+        NO_ROOM,
+    ),
     setting("Held and requested locks in the cluster", "lck.locks", NO_RESOURCES, count(lck.LCK_LOCKS_MAX)),
     setting("Open lock names per connection", "lck.opens", NO_ROOM),
     Limit(

@@ -58,7 +58,7 @@ def test_names_in_flight_count_towards_the_limit() -> None:
     requests.limits = requests.limits._replace(resources=1)
     errors = errors_of(program, ask(2, b"a"), ask(3, b"b"), ask(4, b"a"))
     assert errors == [CsError.OK, CsError.NO_RESOURCES, CsError.OK]
-    assert not (requests._new_names or requests._requested_names)
+    assert requests._new_names == requests._requested_names == set()
 
 
 def test_refused_request_opens_nothing() -> None:
