@@ -218,8 +218,9 @@ LOCKS: Final = (
     ),
     Limit(
         "Open lock names in the cluster without a lock or a waiter",
-        f"{count(lck.LCK_IDLE_NAMES_MAX)}, or `lck.resources` if that is higher",
+        count(lck.LCK_IDLE_NAMES_MAX),
         NO_ROOM,
+        "a higher `lck.resources`",
     ),
     setting("Held and requested locks in the cluster", "lck.locks", NO_RESOURCES, count(lck.LCK_LOCKS_MAX)),
     setting("Open lock names per connection", "lck.opens", NO_ROOM),
