@@ -22,7 +22,7 @@ def check_function(what: str, function: object, async_form: str | None = None) -
 
     if not callable(function):
         raise TypeError(f"{what}: a function is needed, not {type(function).__name__}")
-    flags = function.__code__.co_flags if inspect.isfunction(function) else 0
+    flags = getattr(getattr(function, "__code__", None), "co_flags", 0)
     is_awaited = async_form is None and flags & inspect.CO_ITERABLE_COROUTINE  # see `types.coroutine`
     if inspect.isasyncgenfunction(function) or (inspect.isgeneratorfunction(function) and not is_awaited):
         raise TypeError(f"{what}: {_YIELDS}")

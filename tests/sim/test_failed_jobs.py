@@ -115,9 +115,10 @@ def test_planned_stop_makes_dead_letters_of_jobs_with_one_delivery(stop: str) ->
 def test_stop_waits_until_a_slow_disk_has_the_dead_letter() -> None:
     """The delivery is neither a worker's first nor long, so its beginning is not stored."""
     plan = ONE + JOBS.format(queue="jobs") + worker(5, 100, "jobs 1 99 1 0", "1 0 ack")
-    plan += "6.9 msg.take 1 100 1 0 keep\n6.95 stall 1 0.6\n7 stop 1 0\n12 start 1\n"
+    plan += "6.8 stall 1 0.8\n6.85 msg.take 1 100 1 0 nack\n"  # the disk is busy with this dead letter
+    plan += "6.9 msg.take 1 100 1 0 keep\n7 stop 1 0\n12 start 1\n"
     some = delivered(plan + worker(17, 200, "jobs 1 99 1 0", "1 0 ack"))
-    assert numbers(some) == [(0, 1), (1, 1), (2, 1)]
+    assert numbers(some) == [(0, 1), (1, 1), (2, 1), (3, 1)]
 
 
 @pytest.mark.parametrize("most", [1, 2])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Mapping
-from math import inf
 from typing import Final
 
 from aisexec.services.base.client_waits import ClientWaits
@@ -29,10 +28,11 @@ from aisexec_ipc.layouts.msg import (
     MsgReceivedNotice,
     MsgRequest,
 )
+from aisexec_ipc.ratelimit import RateLimit
 from aisexec_ipc.structure import NamedTuple
 
 LOG_INTERVAL: Final = 60.0
-"""The shortest time in seconds between two log lines about dropped messages."""
+"""The shortest time in seconds between two log lines about the dropped messages of one queue."""
 
 _ASYNC = frozenset({MsgRequest.QUEUE_OPEN_ASYNC, MsgRequest.SEND_ASYNC, MsgRequest.REPLY_ASYNC})
 _OPENING = frozenset({MsgRequest.QUEUE_OPEN, MsgRequest.QUEUE_OPEN_ASYNC})
@@ -98,7 +98,7 @@ class Results:
         """Counts the sends that failed with QUEUE_FULL."""
         self.dropped = 0
         """Counts the sends that were answered with OK and then failed, without a notification."""
-        self._drop_logged_at = -inf
+        self._drop_lines = RateLimit(LOG_INTERVAL)
         self.late = 0
         """Counts the replies that arrived after their caller had stopped waiting."""
 
@@ -178,8 +178,7 @@ class Results:
 
     def _note_drop(self, pending: Pending, error: CsError) -> None:
         self.dropped += 1
-        if self._context.now >= self._drop_logged_at + LOG_INTERVAL:
-            self._drop_logged_at = self._context.now
+        if self._drop_lines.allow(pending.destination, self._context.now) is not None:
             self._context.log(
                 LOG_WARNING,
                 f"An asynchronous send of process {pending.conn.client.pid} to"
