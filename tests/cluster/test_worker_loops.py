@@ -265,7 +265,7 @@ def test_no_job_begins_after_the_callers_lock_is_lost(cluster, open_queue, run, 
 
     jobs, runs, one_at_a_time = open_queue(prefetch=10, max_deliveries=1), [], threading.Lock()
     jobs.put_many([b"job"] * 10)
-    with pytest.raises(libais.LockLostError, match="serving.*'guard'"), cluster.lock("guard"):
+    with pytest.raises(libais.LockLostError, match=r"serving.*'guard'"), cluster.lock("guard"):
         run(jobs, handle)
     assert len(runs) <= 2
     assert jobs.counts() == msg.JobCounts(waiting=10 - len(runs), delayed=0, unacknowledged=0)
