@@ -116,17 +116,17 @@ EVENTS: Final = (
     setting(
         "Unread events per subscriber",
         "evt.queue_events",
-        "A subscriber that keeps reading slows the publishers. Any other loses events, and is notified.",
+        "The queue grows while the node has room. Otherwise the subscriber loses events, and is notified.",
     ),
     setting(
         "Size of a subscriber's unread events",
         "evt.queue_bytes",
-        "A subscriber that keeps reading slows the publishers. Any other loses events, and is notified.",
+        "The queue grows while the node has room. Otherwise the subscriber loses events, and is notified.",
     ),
     setting(
         "Memory for all subscribers on a node",
         "evt.clients_bytes",
-        "Events are dropped, and subscribing returns `NO_RESOURCES`.",
+        "Events are dropped, and subscribing returns `NO_RESOURCES`. Bursts may use three quarters.",
     ),
     Limit(
         "Recent deletions that the cluster remembers",
