@@ -97,7 +97,7 @@ def test_late_subscribers_get_the_retained_events_or_a_notice_of_loss(node):
         for _ in range(3):
             handle.open("news").subscribe()
         assert [event.data for event in islice(handle.events(PATIENT), 3 * count)] == [data] * 3 * count
-        for _ in range(count):
+        for _ in range(4 * count):  # more than the node buffers
             channel.publish(data)
         assert any(event.lost for event in handle.events(PATIENT))
 
