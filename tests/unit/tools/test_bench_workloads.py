@@ -105,15 +105,15 @@ def test_reused_clusters_start_once_and_each_run_is_compared_with_the_other_chec
 
 def test_the_table_of_trips_judges_each_goal():
     figures = {
-        OURS: {"rate": 1290.0, "cpu": 1234.0, "rotations": 2.24, "messages": 2.3},
+        OURS: {"rate": 1290.0, "cpu": 1234.0, "rotations": 2.24, "messages": 2.0},
         PREVIOUS: {"rate": 1500.0, "cpu": 2220.0, "rotations": 4.3, "messages": 2.3},
         REDIS: {"rate": 2010.0, "cpu": 770.0},
     }
-    name = "`saMsgMessageSendReceive`, 100 bytes"
-    measured = Measured([Record(1, kind, 3, Part.TRIPS, name, 100, one) for kind, one in figures.items()])
+    name = "lock on a new name"
+    measured = Measured([Record(1, kind, 3, Part.TRIPS, name, 0, one) for kind, one in figures.items()])
     assert [line for line in tables(measured) if name in line] == [
-        f"| {name} | Redis | 1,290 / 1,500 / 2,010 | 1,230 / 2,220 / 770 | 2.2 / 4.3 | 2.3 / 2.3"
-        " | ≤ 2.2 rotations; rate ≥ 0.9 of the previous release | 2.2, reached; 0.86, **missed** |"
+        f"| {name} | Redis | 1,290 / 1,500 / 2,010 | 1,230 / 2,220 / 770 | 2.2 / 4.3 | 2.0 / 2.3"
+        " | ≤ 2 messages; rate ≥ 1 of Redis | 2.0, reached; 0.64, **missed** |"
     ]
 
 
