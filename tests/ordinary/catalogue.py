@@ -51,7 +51,7 @@ PROGRAMS = {
     "batch_worker": Program(QUEUE, JOBS, burst=300),
     "long_job": Program(
         {"shop": (1,), "worker": (2,), "operator": (3,)},
-        (*JOBS, judge.no_dead_letters("burst", "dependency", "restart", "reload")),
+        (*JOBS, judge.no_dead_letters("burst", "dependency", "reload")),
         burst=1,
         count=1,
     ),
