@@ -26,6 +26,7 @@ def parse():
     )
     parser.add_argument("--daemon", default="current", metavar="BUILD", help="the nodes' build")
     parser.add_argument("--library", default="current", metavar="BUILD", help="the programs' build")
+    parser.add_argument("--mixed", action="store_true", help="run the previous release's daemon on node 3")
     parser.add_argument(
         "--against",
         metavar="BUILD",
@@ -47,7 +48,8 @@ def play_all(options, daemon, library, logs):
     for scenario in options.scenario or SCENARIOS:
         began = time.monotonic()
         shutil.rmtree(logs / scenario, ignore_errors=True)
-        verdicts[scenario] = play(scenario, options.programs or list(PROGRAMS), *builds, logs / scenario)
+        names = options.programs or list(PROGRAMS)
+        verdicts[scenario] = play(scenario, names, *builds, logs / scenario, options.mixed)
         failed = [name for _, name in report.wrong({scenario: verdicts[scenario]})]
         print(f"{scenario}: {time.monotonic() - began:.0f} s, {len(failed)} wrong", *failed, flush=True)
     print(f"\n{report.table(verdicts)}\n", flush=True)

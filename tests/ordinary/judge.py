@@ -28,10 +28,6 @@ CPU_PER_START = 0.3
 MARGIN = 2.0
 """The seconds that a loaded machine can put between a call and the fact that records it."""
 
-EVENT_TIME_MAX = 0.0003
-EVENTS_MEASURED = 2000
-"""A subscriber is slow if it never takes this many events in a row within EVENT_TIME_MAX each, on average."""
-
 HANDOVER = 0.5
 """The seconds by which the last step of a leader may be recorded after its successor's first."""
 
@@ -239,8 +235,8 @@ def no_false_alarm(history):
 
 
 def received_or_told(role):
-    """Each process of the role gets each message once. Only an outage or its own slowness can cost it some,
-    and then the subscriber or the sender must be told."""
+    """Each process of the role gets each message once. Only an outage can cost it some, and then the
+    subscriber or the sender must be told. Every burst here fits into the subscriber's buffer."""
 
     def check(history):
         received = history.by_process("done")
@@ -254,8 +250,6 @@ def received_or_told(role):
                 yield Fault(TWICE, f"{process} received {len(runs) - len(keys)} messages again")
             missing = [sent for sent in history.of("accepted") if sent.key not in keys]
             is_told = process in notices
-            if is_told and _is_slow(history, runs):
-                continue
             unexcused = [sent for sent in missing if not _is_excused(history, sent, is_told, notices)]
             if unexcused:
                 how = "was told" if is_told else "was not told"
@@ -263,12 +257,6 @@ def received_or_told(role):
                 yield Fault(LOST, f"{process} missed {len(unexcused)} of {total} messages, and {how}")
 
     return check
-
-
-def _is_slow(history, runs):
-    stretches = zip(runs, runs[EVENTS_MEASURED:], strict=False)
-    shortest = min((last.time - first.time for first, last in stretches), default=0)
-    return history.scenario == "burst" and shortest > EVENTS_MEASURED * EVENT_TIME_MAX
 
 
 def _is_excused(history, sent, is_told, notices):

@@ -21,6 +21,8 @@ LAUNCHER = Path(__file__).with_name("launcher.py")
 NODES = (DISTURBED_NODE, 3, 1)
 """The order in which the nodes' programs start, and the daemons restart. The first node gets the leaders."""
 
+MIXED_NODE = 3
+
 CALM = 1.5
 """The seconds of normal work before and after a disturbance."""
 
@@ -57,9 +59,12 @@ class Progress(NamedTuple):
 
 
 def play(
-    scenario: str, names: list[str], daemon: Build, library: Build, directory: Path
+    scenario: str, names: list[str], daemon: Build, library: Build, directory: Path, is_mixed: bool = False
 ) -> dict[str, Verdict]:
-    """Return the verdict on each program. The facts and all logs stay in `directory`."""
+    """Return the verdict on each program. The facts and all logs stay in `directory`.
+
+    In a mixed ring, `MIXED_NODE` runs the previous release's daemon.
+    """
     available = [name for name in names if library.has(PROGRAMS[name].needs)]
     verdicts = dict.fromkeys(names, Verdict(NOT_AVAILABLE))
     quiet = [name for name in available if scenario == "reload" and PROGRAMS[name].is_quiet]
@@ -68,6 +73,8 @@ def play(
         if group:
             settings = Settings(totem=dict(TOTEM), checkout=daemon.checkout)
             with Cluster("aaa", place / "nodes", settings) as cluster:
+                if is_mixed:
+                    cluster[MIXED_NODE].install(Build.named("previous").checkout)
                 cluster.start()
                 verdicts |= Run(scenario, group, cluster, library, place).play()
     return verdicts

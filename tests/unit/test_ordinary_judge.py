@@ -140,18 +140,11 @@ def test_event_may_be_lost_only_in_an_outage_and_with_a_notice(sent, told, expec
     assert kinds(facts, EVENTS, "cut") == expected
 
 
-@pytest.mark.parametrize(
-    ("seconds_each", "is_told", "expected"),
-    [(0.0001, True, [LOST]), (0.001, True, []), (0.001, False, [LOST])],
-)
-def test_only_a_slow_subscriber_may_lose_events_of_a_burst(seconds_each, is_told, expected):
-    facts = started("subscriber@2") + request("lost")
+@pytest.mark.parametrize("is_told", [True, False])
+def test_subscriber_may_lose_no_event_of_a_burst(is_told):
+    facts = started("subscriber@2") + request("lost") + request("1") + done("1", by="subscriber@2")
     facts += [Fact(AFTER, "subscriber@2", "warning")] * is_told
-    for number in range(judge.EVENTS_MEASURED + 1):
-        facts += request(str(number)) + done(
-            str(number), by="subscriber@2", at=BEFORE + number * seconds_each
-        )
-    assert kinds(facts, EVENTS, "burst") == expected
+    assert kinds(facts, EVENTS, "burst") == [LOST]
 
 
 def test_event_must_not_arrive_twice():
