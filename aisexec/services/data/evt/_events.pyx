@@ -263,7 +263,7 @@ cdef class EventMessages:
         cdef Py_ssize_t cost = budget.used + ENTRY + (0 if waiting else EVENT + size)
         cdef bint exceeds = (
             events >= <Py_ssize_t>queue.events_max or <Py_ssize_t>queue.bytes + size > <Py_ssize_t>queue.bytes_max)
-        if (channel.seen or (exceeds and not conn.may_exceed)
+        if ((channel.seen and event.id in channel.seen) or (exceeds and not conn.may_exceed)
                 or cost > <Py_ssize_t>(budget.excess_limit if exceeds else budget.limit)):
             self.connections.offer(channel, event, retained=False, late=False)
             return 0

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
@@ -158,8 +157,8 @@ class Connections:
 
     def _finish_sweep(self, conn: Connection) -> None:
         """Finish the sweep of a client that has not waited for its response, unlike our libraries."""
-        if conn.sweeping is not None:
-            conn.sweeping.advance(sys.maxsize)
+        while conn.sweeping is not None and conn.sweeping.pending:
+            conn.sweeping.advance(self._context.slices.pace.budget)
 
     def has_subscribers(self, key: ChannelKey) -> bool:
         """Return whether any local client subscribes to the channel."""

@@ -4,7 +4,8 @@ The *excess* of a queue is what lies beyond evt.queue_events or evt.queue_bytes.
 clients use three quarters of evt.clients_bytes. It always gives way to subscriptions, and to events within a
 queue's own limits. No publisher waits for a subscriber.
 
-An event displaces only about its own size, so that no input causes much work. The rest is trimmed in slices.
+An event displaces about its own size from each queue, so that it causes little work. The rest is trimmed in
+slices.
 """
 
 from __future__ import annotations
@@ -24,6 +25,9 @@ CHECK_INTERVAL: Final = 1.0
 STEP_BYTES_MAX: Final = 64 * 1024
 STEPS_MIN: Final = 4096
 """A queue loses this many bytes at once, or this fraction of the budget, to share the search for it."""
+
+SEARCHES_PER_EVENT: Final = 4
+"""With a full buffer, one event causes about this many searches for the queue that loses."""
 
 
 class Excess:
@@ -51,7 +55,7 @@ class Excess:
         while self._budget.used > ceiling and conn.queue.has_excess:
             loser = self._first_to_lose()
             assert loser is not None
-            loser.lose_excess(self._step)
+            loser.lose_excess(self._step_for(size))
 
     def make_room(self, size: int) -> bool:
         """Drop excess for `size` bytes that have just been charged. Return False if they still do not fit."""
@@ -63,12 +67,20 @@ class Excess:
                 return False
             if budget.used <= ceiling:  # a reload has lowered the limit, and the trimming is not done yet
                 break
-            loser.lose_excess(self._step)
+            loser.lose_excess(self._step_for(size))
         return True
 
     @property
     def _step(self) -> int:
         return min(STEP_BYTES_MAX, self._budget.limit // STEPS_MIN + 1)
+
+    def _step_for(self, size: int) -> int:
+        """Return the bytes that a queue loses at once to make room for an entry of `size` bytes.
+
+        An event that many queues share is freed only when all have lost it, and each search examines them
+        all. The step grows with their number, so that an event does not cost the square of it.
+        """
+        return max(self._step, size * len(self._holders) // SEARCHES_PER_EVENT)
 
     def _has_stopped(self, conn: Connection) -> bool:
         now = self._context.now if self.paused_at is None else self.paused_at

@@ -242,6 +242,27 @@ def test_long_queue_is_freed_in_slices(ending):
     assert stage.counter("lost_events") == (LONG - QUEUE if ending == "minute" else 0)
 
 
+def test_event_for_many_full_queues_costs_a_few_calls_for_each():
+    stage = Stage(queue_events=2, clients_bytes=MEMORY)
+    subscribers = [Subscriber(stage, 2, STOPPED) for _ in range(60)]
+    burst(stage, 60, size=20_000)
+    assert stage.counter("lost_events") > 0
+    with function_calls("aisexec.services.data.evt") as calls:
+        burst(stage, 40, size=20_000)
+    assert calls.total() < 40 * len(subscribers) * 60
+
+
+def test_retained_event_leaves_later_events_on_the_compiled_path():
+    stage = Stage()
+    subscriber = Subscriber(stage, 2, STOPPED)
+    (channel,) = subscriber.client.node.evt.connections.by_client[subscriber.client.client.id].opens.values()
+    channel.seen.add(2**63)
+    with function_calls("aisexec.services.data.evt.connections") as calls:
+        burst(stage, 1000)
+    assert calls.total() < 100
+    assert drained(stage, subscriber) == (1000, 0)
+
+
 def unsubscribe(subscriber, subscription):
     request = pack(evt.EVT_UNSUBSCRIBE_REQUEST, EvtRequest.UNSUBSCRIBE, 1, subscription)
     subscriber.send(EvtRequest.UNSUBSCRIBE, request)
