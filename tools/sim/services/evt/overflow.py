@@ -42,7 +42,13 @@ class Overflow:
         """When each event that the subscriber has received entered and left its queue."""
         self._told_at = max((notice.answer.at for notice in notices(program)), default=0.0)
         fetches = [call.called.at for call in program.calls.values() if call.request == "evt.take"]
-        self._pauses = list(pairwise([program.connected.at, *fetches]))
+        self._late_fetches = [
+            end
+            for begin, end in pairwise([program.connected.at, *fetches])
+            if end - begin > FETCH_INTERVAL
+            and any(entered < end - FETCH_INTERVAL and left >= end for entered, left, _ in self._stays)
+        ]
+        """The fetches for which an event has waited over a minute. A pause with an empty queue is none."""
         overhead = EVENT_OVERHEAD + SUBSCRIBER_OVERHEAD * clients
         total = sum(size + overhead for size in self._sizes.values())
         self._can_be_full = 4 * total > 3 * self._limits.clients_bytes
@@ -53,7 +59,7 @@ class Overflow:
         size = sum(ahead) + max(self._sizes.values()) + EVT_EVENT.size * (len(ahead) + 1)
         if len(ahead) < self._limits.queue_events and size <= self._limits.queue_bytes:
             return "its queue is within its limits"
-        has_stopped = any(end > at and end - begin > FETCH_INTERVAL for begin, end in self._pauses)
+        has_stopped = any(end > at for end in self._late_fetches)
         if not (self._can_be_full or has_stopped):
             return "the node's buffer has room"
         return None if self._told_at >= at else "it is not told of the overflow"
