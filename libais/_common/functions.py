@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import sys
 from collections.abc import AsyncGenerator, Awaitable, Coroutine, Generator
 from typing import Final
 
@@ -42,12 +43,19 @@ def refusal_of(what: str, result: object, async_form: str | None = None) -> Type
     if isinstance(result, Coroutine):
         result.close()
         return TypeError(f"{what}: {_NOT_AWAITED}") if async_form is None else _cannot_await(what, async_form)
-    if isinstance(result, Generator | AsyncGenerator):
+    if isinstance(result, Generator | AsyncGenerator) and not _is_of_standard_library(result):
         return TypeError(f"{what}: {_YIELDS}")
     # A task or future runs without being awaited.  In asyncio, a result may be an awaitable client object.
     if async_form is not None and isinstance(result, Awaitable) and not hasattr(result, "add_done_callback"):
         return _cannot_await(what, async_form)
     return None
+
+
+def _is_of_standard_library(generator: object) -> bool:
+    """Return True for a generator such as that of `Executor.map`, whose work is already running."""
+    frame = getattr(generator, "gi_frame", None)
+    module = "" if frame is None else frame.f_globals.get("__name__", "")
+    return module.partition(".")[0] in sys.stdlib_module_names
 
 
 def check_result(what: str, result: object, async_form: str | None = None) -> None:

@@ -15,7 +15,7 @@ from aisexec_ipc.layouts.msg_work import PREFETCH_MAX
 from libais import msg
 from libais._common.changes import has_lost_by_now
 from libais._common.functions import check_function, refusal_of
-from libais._common.held_locks import held_locks
+from libais._common.held_locks import held_locks, locks_in
 from libais._common.sa_types import decode
 from libais._common.threads import in_thread, to_completion
 from libais.connection.leading import Stop, logging_failure
@@ -123,14 +123,21 @@ class Server:
             self._fail(error)
         return error is not None and job._end_block()
 
+    async def _ais_over(self) -> bool:
+        """Return `_is_over`, which blocks while the lease of a caller's lock is in doubt."""
+        if any(lock._peek_lost() is None for lock in locks_in(self._callers_locks)):
+            return await to_completion(self._is_over)
+        return self._is_over()
+
     async def _awork(self, turn: asyncio.Lock) -> None:
         with self._ending_all():
-            while not self._is_over():
+            while not await self._ais_over():
                 job = result = None
                 async with turn:
                     with self._fetching():
-                        job = None if self._is_over() else await self._queue._aget(self._link, STOP_POLL)
-                if job is not None and self._is_over():
+                        if not await self._ais_over():
+                            job = await self._queue._aget(self._link, STOP_POLL)
+                if job is not None and await self._ais_over():
                     await job._job._queue._agive_back([job._job])
                 elif job is not None:
                     with self._logging(job):

@@ -272,6 +272,22 @@ def test_no_job_begins_after_the_callers_lock_is_lost(cluster, open_queue, run, 
     assert "has ended with LockLostError" in caplog.text
 
 
+def test_aserve_waits_for_a_doubtful_lease_outside_the_event_loop(cluster, open_queue, monkeypatch):
+    def settle(_):
+        settling_threads.append(threading.current_thread())
+        monkeypatch.undo()
+
+    jobs, settling_threads, stop = open_queue(), [], threading.Event()
+    stop.set()
+    with cluster.lock("guard") as lock:
+        lease = type(lock._lock._handle._lease)
+        monkeypatch.setattr(lease, "is_in_doubt", True)
+        monkeypatch.setattr(lease, "settle", settle)
+        asyncio.run(jobs.aserve(print, stop=stop))
+    assert settling_threads
+    assert threading.current_thread() not in settling_threads
+
+
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_task_that_outlives_its_lock_continues_unless_it_was_lost(cluster, open_queue, is_lost):
     async def main():

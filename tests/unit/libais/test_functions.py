@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import types
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 from unittest import mock
 
 import pytest
@@ -45,3 +45,5 @@ def test_results_of_work_that_has_run_or_is_running_are_accepted():
     with contextlib.closing(asyncio.new_event_loop()) as loop:
         for result in (0, "text", [1], iter([1]), mock.MagicMock(), Future(), loop.create_future()):
             check_result("call", result, BLOCKING)
+    with ThreadPoolExecutor() as pool:
+        check_result("call", pool.map(abs, [1]), BLOCKING)
