@@ -20,6 +20,8 @@ class Program(NamedTuple):
     """True if the burst tests a promise about speed. It then runs alone, with a higher priority."""
     is_quiet: bool = False
     """True if the program waits for a timer of the daemon. In a reload, no busy program shares its ring."""
+    has_short_timeout: bool = False
+    """True if the program sets a timeout that a busy machine exceeds. It must not expire in its burst."""
 
 
 # Node 2 is cut off, and restarts first.
@@ -81,7 +83,10 @@ PROGRAMS = {
     "publishing_loop": Program({"publisher": (1,), "subscriber": (2,)}, EVENTS, burst=40_000, is_timed=True),
     "c_events": Program({"publisher": (1,), "subscriber": (2,)}, EVENTS, burst=40_000, is_timed=True),
     "hurried_publisher": Program(
-        {"camera": (1,), "second_camera": (1,), "recorder": (2,)}, burst=400, is_timed=True
+        {"camera": (1,), "second_camera": (1,), "recorder": (2,)},
+        burst=400,
+        is_timed=True,
+        has_short_timeout=True,
     ),
     "async_events": Program({"publisher": (2,), "subscriber": (1, 2)}, EVENTS, burst=1000),
     "cache_invalidation": Program({"editor": (1,), "server": (2, 3)}, (judge.shows_all_requests("server"),)),

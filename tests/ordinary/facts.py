@@ -39,6 +39,7 @@ class History:
     outages: list[Outage] = field(default_factory=list)
     stopped: float = 0.0
     """The time at which the customers left."""
+    has_short_timeout: bool = False
     _facts: dict[str, list[Fact]] = field(default_factory=lambda: defaultdict(list))
     _position: int = 0
 

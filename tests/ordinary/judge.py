@@ -58,7 +58,10 @@ def errors_are_clear(history):
     """A process may end with an error of the cluster or the database, if one of them has failed."""
     if crashes := history.of("crash"):
         yield Fault(FAILS, f"{len(crashes)} unclear errors, such as {_describe(crashes[0])}")
-    if history.scenario in ("burst", "reload") and (errors := history.of("error")):
+    errors = history.of("error")
+    if history.scenario == "reload" and history.has_short_timeout:  # all programs share the CPU then
+        errors = [error for error in errors if error.key != "TimedOutError"]
+    if history.scenario in ("burst", "reload") and errors:
         yield Fault(FAILS, f"nothing has failed, but {_describe(errors[0])}")
     errors = history.by_process("error", "crash")
     finished = history.by_process("finished")

@@ -91,7 +91,10 @@ class Run:
         self.directory = directory
         self.outages = []
         self._progress = {}
-        self._histories = {name: History(scenario, self.outages) for name in names}
+        self._histories = {
+            name: History(scenario, self.outages, has_short_timeout=PROGRAMS[name].has_short_timeout)
+            for name in names
+        }
         for name in names:
             (directory / name).mkdir()
             (directory / name / "facts").touch()

@@ -126,6 +126,21 @@ def test_only_a_clear_error_after_a_failure_may_end_a_process():
 
 
 @pytest.mark.parametrize(
+    ("scenario", "is_short", "error", "expected"),
+    [
+        ("reload", True, "TimedOutError", []),
+        ("reload", True, "LibraryError", [FAILS]),
+        ("reload", False, "TimedOutError", [FAILS]),
+        ("burst", True, "TimedOutError", [FAILS]),
+    ],
+)
+def test_only_a_short_timeout_may_expire_among_the_programs_of_a_reload(scenario, is_short, error, expected):
+    history = History(scenario, has_short_timeout=is_short)
+    history.add(Fact(BEFORE, "camera@1", "error", error))
+    assert [fault.kind for fault in judge.errors_are_clear(history)] == expected
+
+
+@pytest.mark.parametrize(
     ("sent", "told", "expected"),
     [
         (DURING, "subscriber@2", []),
