@@ -28,7 +28,7 @@ _QUOTES: Final = re.compile(r"""["'\\]""")
 _SECRET_SHORT: Final = re.compile(r"-[Pxztvq]*[psc]|-[Pxztvq]+P")
 _PUBLIC_SHORT: Final = ("-u", "-l", "-n", "-o", "-k", "-m", "-S", "-A", "-L", "-d", "-r")
 
-_WITH_OPTIONS: Final = re.compile(r"(?:^|[{#])[ \t]*(?:fence|agent|node|environment)[ \t]*[:=](.*)", re.M)
+_WITH_OPTIONS: Final = re.compile(r"(?:^|[{#])[ \t]*(?:fence|agent|node)[ \t]*[:=](.*)", re.M)
 _TOTEM_KEY: Final = re.compile(r"^[ \t]*key[ \t]*:", re.M)
 _OPTION_NAME: Final = re.compile(r"(?<![\w-])(?:([\w-]{1,64})=\S|--([\w-]{1,64})[ \t]+\S)")
 _WITHOUT_NAME: Final = re.compile(
@@ -45,10 +45,9 @@ def has_password(options: str) -> bool:
 
 
 def file_has_password(content: bytes) -> bool:
-    """Return True if a file has `totem.key`, or the password of a fence agent or service, even in a comment.
-    """
+    """Return True if corosync.conf has `totem.key` or the password of a fence agent, even in a comment."""
     text = content.decode("utf-8", "replace")
-    lines = _WITH_OPTIONS.findall(text) + _WITH_OPTIONS.findall(re.sub(r"\\[ \t\r]*\n", " ", text))
+    lines = _WITH_OPTIONS.findall(text)
     return _TOTEM_KEY.search(text) is not None or any(map(has_password, lines))
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import stat
 import time
 from collections.abc import Iterable
@@ -16,33 +15,31 @@ from aisexec.config.secrets import file_has_password
 NEW_FILE_MODE: Final = 0o600
 """The mode of a file that did not exist. Only root may read it, because it may contain passwords."""
 
-_ALERT: Final = re.compile(rb"(?:^|\xef\xbb\xbf|\})[ \t]*alert\b", re.MULTILINE)
-"""Finds an alert in amf.conf. Its URL or recipient can be a secret, so other users lose their access."""
-
 
 def rehearse(path: str, content: bytes | None) -> None:
     """Raise OSError if the file's directory is read-only or has no room for this content."""
     os.unlink(_stage(os.path.realpath(path), content or b""))
 
 
-def install(path: str, content: bytes | None, previous: bytes | None) -> None:
+def install(path: str, content: bytes | None, previous: bytes | None, *, is_private: bool = False) -> None:
     """Replace the file, or remove it if `content` is None. Its mode, its owner and a link to it stay.
 
     The old file is kept as PATH.previous if it holds `previous`. Any other content may be the only copy of
-    an operator's work, so it gets a name that is never reused. May raise OSError.
+    an operator's work, so it gets a name that is never reused. Other users lose their access to a file that
+    `is_private` or has a password. May raise OSError.
     """
     target = os.path.realpath(path)
     old = _read(target)
     if old == content:
-        if content is not None and _is_private(content):  # an operator has edited the file in its place
+        if content is not None and (is_private or file_has_password(content)):  # it was edited in its place
             with suppress(OSError):
                 os.chmod(target, stat.S_IMODE(os.stat(target).st_mode) & ~stat.S_IRWXO)
         return
-    staged = None if content is None else _stage(target, content)
+    staged = None if content is None else _stage(target, content, is_private=is_private)
     try:
         if old is not None:
             kept = f"{target}.previous" if old == previous else _unused_name(target)
-            os.replace(_stage(target, old, "old"), kept)
+            os.replace(_stage(target, old, "old", is_private=is_private), kept)
         if staged is None:
             os.unlink(target)
         else:
@@ -67,10 +64,6 @@ def is_other_than(path: str, contents: Iterable[bytes | None]) -> bool:
         return False
 
 
-def _is_private(content: bytes) -> bool:
-    return _ALERT.search(content) is not None or file_has_password(content)
-
-
 def _read(path: str) -> bytes | None:
     try:
         with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
@@ -84,7 +77,7 @@ def _unused_name(path: str) -> str:
     return next(name for n in count() if not os.path.lexists(name := f"{stem}.{n}" if n else stem))
 
 
-def _stage(target: str, content: bytes, suffix: str = "new") -> str:
+def _stage(target: str, content: bytes, suffix: str = "new", *, is_private: bool = False) -> str:
     """Write and sync a hidden file beside the target, with the target's mode and owner. Return its path."""
     staged = os.path.join(os.path.dirname(target), f".{os.path.basename(target)}.{suffix}")
     with suppress(FileNotFoundError):
@@ -94,7 +87,7 @@ def _stage(target: str, content: bytes, suffix: str = "new") -> str:
             with suppress(FileNotFoundError):
                 old = os.stat(target)
                 os.fchown(file.fileno(), old.st_uid, old.st_gid)
-                hidden = stat.S_IRWXO if _is_private(content) else 0
+                hidden = stat.S_IRWXO if is_private or file_has_password(content) else 0
                 os.fchmod(file.fileno(), stat.S_IMODE(old.st_mode) & ~hidden)
             file.write(content)
             file.flush()

@@ -152,7 +152,10 @@ class Reloader:
             try:
                 if task.installs:
                     previous = as_bytes(task.previous.get(name))
-                    config_files.install(paths[name], as_bytes(task.files[name]), previous)
+                    is_private = name == AMF_CONF  # any of its commands and URLs can have a secret
+                    config_files.install(
+                        paths[name], as_bytes(task.files[name]), previous, is_private=is_private
+                    )
                 else:
                     config_files.rehearse(paths[name], as_bytes(task.files[name]))
             except OSError as error:

@@ -139,3 +139,13 @@ def test_systemctl_reload_fails_until_the_files_are_in_use(tmp_path: Path) -> No
         assert "corosync-cfgtool -R" in output
         assert "No services are configured" in alpha.call("aisctl status")[1]
         alpha.shell("corosync-cfgtool -R; systemctl reload corosync")
+
+
+def test_applying_amf_conf_in_its_place_hides_it(new_cluster: NewCluster, tmp_path: Path) -> None:
+    cluster = with_own_key_files(new_cluster, tmp_path, "a", "knet")
+    cluster.start()
+    path = cluster[1].configuration.with_name("amf.conf")
+    path.write_text("service idle {\n run = /bin/sleep 600\n check = /bin/true hunter2\n}\n")
+    path.chmod(0o644)
+    assert call(cluster[1], "aisctl", "config", "apply", "--yes", str(path))[0] == 0
+    assert path.stat().st_mode & 0o777 == 0o640

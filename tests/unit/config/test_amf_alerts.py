@@ -11,7 +11,6 @@ from aisexec.config.model import Node
 from aisexec.config.problems import Problems
 from aisexec.config.types.canonical import as_text
 from aisexec.config.types.cluster import Alert, EventKind, Hook, LocalState
-from aisexec.host.config_files import install
 from aisexec.services.configuration.definitions.document import document_of, unpack_document
 from tests.harness.failover import described
 
@@ -94,12 +93,3 @@ def test_readable_file_with_secrets_and_alerts_without_services_are_warned_of():
     assert "chmod 600 amf.conf" in problems_of("alert = https://h/x\n" + WEB % "", public)
     assert not problems_of("alert = /bin/page\n" + WEB % "", public)
     assert "only if the file defines a service" in problems_of("alert = /bin/page\n")
-
-
-def test_installing_an_alert_hides_the_file_from_other_users(tmp_path):
-    path = tmp_path / "amf.conf"
-    path.touch()
-    path.chmod(0o644)
-    for text, mode in (("# alert\n", 0o644), ("\n alert = https://h/SECRET\n", 0o640)):
-        install(str(path), text.encode(), path.read_bytes())
-        assert path.stat().st_mode & 0o777 == mode

@@ -13,7 +13,7 @@ from aisexec_tools.importing.pacemaker_forms import tree
 )
 def test_secret_is_one_everywhere(name):
     setting = f"{name}=hunter2"
-    assert file_has_password(f"environment = {setting}\n".encode())
+    assert file_has_password(f"fence: fence_example {setting}\n".encode())
     assert "hunter2" not in without_secrets(f"fence: fence_example {setting}")
     assert "hunter2" not in hide_secrets("hunter2 is wrong", {name: "hunter2"})
     assert "hunter2" not in Redactor().text(setting)
@@ -22,7 +22,7 @@ def test_secret_is_one_everywhere(name):
 
 @pytest.mark.parametrize("name", ["auth", "--auth", "auth_url", "secauth", "key", "pwd_file", "pwr"])
 def test_other_setting_leaves_a_file_readable(name):
-    assert not file_has_password(f"environment = {name}=value\n".encode())
+    assert not file_has_password(f"fence: fence_example {name}=value\n".encode())
 
 
 def test_secret_names_do_not_change_what_an_agent_gets():

@@ -52,7 +52,6 @@ def test_mode_and_link_stay_and_unknown_content_is_never_overwritten(tmp_path):
         (b"agent: fence_ibm_vpc --apikey hunter2", 0o640),
         (b"agent: fence_gce proxy=http://me:hunter2@proxy", 0o640),
         (b"# fence: fence_ipmilan -p hunter2", 0o640),
-        (b"agent = ocf:heartbeat:mysql \\\n test_passwd=hunter2", 0o640),
         (b"fence: fence_ipmilan -P -l admin --password-script /root/password -S /root/password -P", 0o644),
         (b"fence: fence_ipmilan password_script=/root/password", 0o644),
         (b"keyfile: /etc/corosync/authkey\ntoken: 3000\n# fence: password=", 0o644),
@@ -84,12 +83,13 @@ def test_full_disk_leaves_the_old_file(tmp_path, monkeypatch, failing):
     assert target.read_bytes() == b"old"
 
 
-def test_other_users_cannot_read_the_password_of_a_service(tmp_path):
+@pytest.mark.parametrize("new", [b"check = /bin/probe hunter2", b"run = /bin/web", None])
+def test_other_users_can_read_no_version_of_a_private_file(tmp_path, new):
     target = tmp_path / "amf.conf"
-    target.write_bytes(b"old")
+    target.write_bytes(b"check = /bin/probe hunter2")
     target.chmod(0o644)
-    install(str(target), b"service db {\n    agent = ocf:heartbeat:mysql test_passwd=hunter2\n}\n", b"old")
-    assert target.stat().st_mode & 0o777 == 0o640
+    install(str(target), new, b"old", is_private=True)
+    assert {path.stat().st_mode & 0o777 for path in tmp_path.iterdir()} == {0o640}
 
 
 def test_file_that_was_edited_in_its_place_loses_its_other_readers(tmp_path):
