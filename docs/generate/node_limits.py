@@ -155,7 +155,7 @@ FAILOVER: Final = (
     Limit(
         "Lines of a program's output that go to the system log",
         f"{count(system_log.BURST_LINES)} at once, then {system_log.LINES_PER_SECOND} per second",
-        "Further lines are dropped, and the program is slowed down.",
+        "Further lines are dropped and counted in the log, and the program is slowed down.",
     ),
     Limit("Program output kept for `aisctl status`", size(guard.OUTPUT_MAX), "Only the end is kept."),
     Limit(

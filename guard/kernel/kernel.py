@@ -86,7 +86,7 @@ class Kernel:
             effects.ReleaseMount: lambda effect: mounts.release(effect, spared()),
             effects.AbortMount: mounts.abort,
             effects.ReadDevice: mounts.read_device,
-            effects.WriteSystemLog: lambda effect: log_line(effect.text),
+            effects.WriteSystemLog: lambda effect: log_line(loop, effect.text),
             effects.Observe: self._observe,
         }
 

@@ -30,7 +30,7 @@ class Output:
         """Read from `fd`, unless that is -1. The lines also go to the system log if `log` is a tag."""
         self._loop = loop
         self._settings = log, list(secrets)
-        self._log = SystemLog(log) if log and fd >= 0 else None
+        self._log = SystemLog(loop, log) if log and fd >= 0 else None
         self._filter = SecretFilter(self._settings[1])
         self.fd = fd
         self.limit = OUTPUT_MAX
@@ -56,7 +56,7 @@ class Output:
             raise
 
     def snapshot(self) -> list[Any]:
-        unlogged = b"" if self._log is None else self._log.rest
+        unlogged = b"" if self._log is None else self._log.unsent()
         buffers = self._tail.hex(), self._filter.held.hex(), unlogged.hex()
         return [*self._settings, self._truncated, *buffers, self.is_resident, self.next_test_at]
 
@@ -67,7 +67,7 @@ class Output:
         output._tail, output._filter.held, unlogged = map(bytes.fromhex, snapshot[3:6])
         output.is_resident, output.next_test_at = snapshot[6:8] or (False, 0.0)  # release 1.9.0 has neither
         if output._log is not None:
-            output._log.rest = unlogged
+            output._log.write(unlogged)
         return output
 
     def text(self) -> str:

@@ -34,7 +34,7 @@ def test_secret_reaches_neither_the_system_log_nor_a_truncated_tail(tmp_path, mo
         daemon.bind(str(tmp_path / "log"))
         daemon.settimeout(0)
         monkeypatch.setattr(
-            "aisexec_guard.kernel.output.SystemLog", lambda tag: SystemLog(tag, str(tmp_path / "log"))
+            "aisexec_guard.kernel.output.SystemLog", lambda *given: SystemLog(*given, str(tmp_path / "log"))
         )
         output, writer = Output.open(Loop(), "web", ["Canary"])
         os.write(writer, b"no Canary\n")
