@@ -202,7 +202,7 @@ def test_top_and_monitor_follow_a_ring(mix: str, new_cluster: NewCluster, tmp_pa
     wait_displays(texts, 3)
     cluster[2].stop()
     cluster.wait_formed([1])
-    top.wait("node2 left: clean shutdown")
+    top.wait(f"node2 left: {'reason unknown' if mix[0] == 's' else 'clean shutdown'}")
     wait_displays(texts, 4)
     cluster[1].stop()
     top.wait("the daemon is not running")

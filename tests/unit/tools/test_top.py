@@ -31,12 +31,13 @@ from aisexec_tools.monitoring.top.state import (
     COUNTERS,
     Client,
     Link,
+    MembershipChange,
     Node,
     Paced,
     Reading,
     _membership_change,
 )
-from aisexec_tools.monitoring.top.timeline import EVENTS_MAX, Timeline
+from aisexec_tools.monitoring.top.timeline import EVENTS_MAX, REASON_WAIT, Timeline
 from libais import lck
 from libais.quorum import RingId
 from tests.harness.shared.unit.totem import RING, running
@@ -93,20 +94,45 @@ def texts(timeline: Timeline) -> list[str]:
 @pytest.mark.parametrize(
     ("counters", "why"),
     [
-        ({}, "clean shutdown"),
-        ({"operational_token_lost": 1}, "clean shutdown"),
+        ({}, "reason unknown"),
+        ({"operational_token_lost": 1}, "reason unknown"),
         ({"consensus_timeouts": 1}, "no response"),
         ({"consensus_timeouts": 1, "operational_token_lost": 1}, "token lost, no response"),
     ],
 )
 def test_reason_for_leaving_is_inferred_from_counters(counters: dict[str, int], why: str) -> None:
     timeline = timeline_of(reading(0, ONE, TWO), reading(1, ONE, TWO_LEFT, quorate=False, counters=counters))
-    verb = "left" if why == "clean shutdown" else "lost"
+    verb = "left" if why == "reason unknown" else "lost"
     assert texts(timeline)[1:] == [f"two {verb}: {why}", "quorum LOST: activity is blocked"]
     assert timeline.departures[2].reason == why
     timeline.take(reading(2, ONE, Node(2, "two", "joined", joins=2), counters=counters))
     assert texts(timeline)[3:] == ["two joined", "quorum regained"]
     assert timeline.departures == {}
+
+
+SILENT = MembershipChange("ring 9", departures={2: ("no_response", "no response")})
+SHUT_DOWN = MembershipChange("ring 5", departures={2: ("left", "")})
+EARLIER = MembershipChange("ring 5")
+UNKNOWN = "two left: reason unknown"
+
+
+@pytest.mark.parametrize(
+    ("steps", "events"),
+    [
+        ([(TWO, EARLIER), (TWO_LEFT, EARLIER), (TWO_LEFT, SILENT)], ["two lost: no response"]),
+        ([(TWO, EARLIER), (TWO, MembershipChange("ring 9")), (TWO_LEFT, SILENT)], ["two lost: no response"]),
+        ([(TWO, EARLIER), (TWO_LEFT, EARLIER), (TWO_LEFT, EARLIER)], [UNKNOWN]),
+        ([(TWO, EARLIER), (TWO_LEFT, EARLIER), (TWO, EARLIER)], [UNKNOWN, "two joined"]),
+        ([(TWO_LEFT, SHUT_DOWN), (TWO, EARLIER), *[(TWO_LEFT, SHUT_DOWN)] * 2], ["two joined", UNKNOWN]),
+    ],
+    ids=["reason is late", "node list is late", "no reason", "node returns first", "reason is an old one"],
+)
+def test_departure_has_the_reason_of_aisexec_or_none(steps, events) -> None:
+    readings = (
+        replace(reading(number * REASON_WAIT, ONE, two), change=change, version="2.2.0")
+        for number, (two, change) in enumerate(steps)
+    )
+    assert texts(timeline_of(*readings))[1:] == events
 
 
 def test_rejoin_between_two_readings_is_reported() -> None:
@@ -199,7 +225,7 @@ def test_consecutive_retransmits_are_one_event() -> None:
     timeline.take(reading(6, ONE, TWO_LEFT, counters={"mcast_retx": 13}))
     assert texts(timeline)[1:] == [
         "12 messages retransmitted",
-        "two left: clean shutdown",
+        "two left: reason unknown",
         "1 messages retransmitted",
     ]
 

@@ -20,6 +20,11 @@ class Kind(Enum):
         "If nobody restarted the daemon, check the logs of both nodes for the cause.",
     )
     LEFT = ("NODE left: clean shutdown", "The node was shut down and announced that it was leaving.", "")
+    DEPARTED = (
+        "NODE left: reason unknown",
+        "The node is no longer a member, and the daemon has not reported why.",
+        "If nobody stopped the node, look for the cause in this node's log.",
+    )
     LOST = (
         "NODE lost: ...",
         "The node has crashed, hangs, or cannot be reached from this node.",

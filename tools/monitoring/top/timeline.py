@@ -20,7 +20,10 @@ DEPARTURES_MAX: Final = 1000
 """Maximum number of nodes whose reason for leaving is remembered."""
 LOSSES_OVER: Final = 60.0
 """Length in seconds of the window in which lost pings are counted."""
+REASON_WAIT: Final = 5.0
+"""Seconds for which a departure waits for its reason, which aisexec publishes after the synchronisation."""
 CLEAN_SHUTDOWN = "clean shutdown"
+UNKNOWN_REASON: Final = "reason unknown"
 NOT_RUNNING: Final = "the daemon is not running on this node"
 RESENT = "messages retransmitted"
 CRITICAL: Final = frozenset(
@@ -102,6 +105,10 @@ class Timeline:
         """The count shown in the last event, if that event reports retransmits."""
         self._links: deque[tuple[float, dict[tuple[int, int], Link]]] = deque()
         """Link samples from the last LOSSES_OVER seconds."""
+        self._unexplained: dict[int, float] = {}
+        """The nodes whose departure has no event yet, with the moment at which it was seen."""
+        self._explained_by: dict[int, str] = {}
+        """The membership change that last gave a reason for each node. It explains no later departure."""
         self.events: deque[Event] = deque()
         self.departures: dict[int, Departure] = {}
 
@@ -118,8 +125,9 @@ class Timeline:
             self._links.popleft()
         if self.before is None:
             self.events.append(Event(reading.clock, _first_event_text(reading), Kind.WATCHING))
-            return
-        self._compare(self.before, reading)
+        else:
+            self._compare(self.before, reading)
+        self._explained_by |= dict.fromkeys(reading.change.departures, reading.change.text)
         trim_events(self.events, EVENTS_MAX)
 
     def lost(self, clock: float, why: str = "") -> None:
@@ -127,6 +135,10 @@ class Timeline:
 
         All readings are discarded, because a restarted daemon's counters start from zero.
         """
+        for node in self.now.nodes if self.now else ():
+            if node.nodeid in self._unexplained:
+                self._note_departure(node, clock, Kind.DEPARTED, UNKNOWN_REASON)
+        self._unexplained.clear()
         self.now = self.before = self._earlier = self._period = self._client_period = None
         self._links.clear()
         text = f"the daemon refused the request: {why}" if why else Kind.GONE.template
@@ -240,25 +252,34 @@ class Timeline:
     def _compare_node(self, old: Node | None, node: Node, reading: Reading) -> None:
         there = old is not None and old.status == "joined"
         if node.status == "joined":
+            if node.nodeid in self._unexplained:
+                self._note_departure(node, reading.clock, Kind.DEPARTED, UNKNOWN_REASON)
             again = there and old is not None and node.joins > old.joins
             if again or not there:
                 self.departures.pop(node.nodeid, None)
                 kind = Kind.RETURNED if again else Kind.JOINED
                 text = f"{node.label} {'left and rejoined' if again else 'joined'}"
                 self.events.append(Event(reading.clock, text, kind))
-        elif there:
-            kind, reason = self._reported_reason(node.nodeid) or self._inferred_reason()
-            if len(self.departures) < DEPARTURES_MAX:
-                self.departures[node.nodeid] = Departure(reading.clock, reason)
-            text = f"{node.label} {'left' if kind is Kind.LEFT else 'lost'}: {reason}"
-            self.events.append(Event(reading.clock, text, kind))
+        elif there or node.nodeid in self._unexplained:
+            seen_at = self._unexplained.setdefault(node.nodeid, reading.moment)
+            if found := self._reported_reason(node.nodeid, reading):
+                self._note_departure(node, reading.clock, *found)
+            elif not reading.version:
+                self._note_departure(node, reading.clock, *self._inferred_reason())
+            elif reading.moment >= seen_at + REASON_WAIT:
+                self._note_departure(node, reading.clock, Kind.DEPARTED, UNKNOWN_REASON)
 
-    def _reported_reason(self, nodeid: int) -> tuple[Kind, str] | None:
+    def _note_departure(self, node: Node, clock: float, kind: Kind, reason: str) -> None:
+        del self._unexplained[node.nodeid]
+        if len(self.departures) < DEPARTURES_MAX:
+            self.departures[node.nodeid] = Departure(clock, reason)
+        verb = "lost" if kind is Kind.LOST else "left"
+        self.events.append(Event(clock, f"{node.label} {verb}: {reason}", kind))
+
+    def _reported_reason(self, nodeid: int, reading: Reading) -> tuple[Kind, str] | None:
         """Return why a node left according to the daemon, or None if the daemon does not say."""
-        assert self.now is not None
-        assert self.before is not None
-        change = self.now.change
-        if change.text == self.before.change.text or nodeid not in change.departures:
+        change = reading.change
+        if nodeid not in change.departures or change.text == self._explained_by.get(nodeid):
             return None
         reason, text = change.departures[nodeid]
         if reason == "left":
@@ -266,14 +287,14 @@ class Timeline:
         return Kind.LEFT if reason == "killed" else Kind.LOST, text
 
     def _inferred_reason(self) -> tuple[Kind, str]:
-        """Infer from Totem's counters why a node has left since the last reading."""
+        """Infer from the counters of corosync, which publishes no reason, why a node has left."""
         # The counters change before the membership does, and a reading may fall in between.
         old, new = self._earlier or self.before, self.now
         assert old is not None
         assert new is not None
-        # A node that leaves cleanly is removed at once. A silent one causes a consensus timeout.
+        # A missing timeout proves no clean shutdown, because another node's timeout can remove a silent node.
         if not _growth(old, new, "consensus_timeouts"):
-            return Kind.LEFT, CLEAN_SHUTDOWN
+            return Kind.DEPARTED, UNKNOWN_REASON
         if _growth(old, new, "operational_token_lost"):
             return Kind.LOST, "token lost, no response"
         return Kind.LOST, "no response"
