@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from aisexec.services.failover.amf.drivers.systemd import UNLIMITED_TIMEOUT, parse_timeout
+from aisexec_guard.core.unit_members import SHOW_START_TIMEOUT
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import Failover
 from tests.harness.simulated import FAST
@@ -16,8 +17,17 @@ def alone(lines):
     return Failover(f"service web {{\n{lines}\n}}", 1, settings=replace(FAST, token=3.0, consensus=3.6))
 
 
-def slow_unit(lines, own_timeout):
+def slow_unit(lines, own_timeout, query_delays=()):
     cluster = alone(f"unit = web.service\n{lines}")
+    machine, delays = cluster.node("alpha").guard.kernel, iter(query_delays)
+    find_usual = machine.find_program
+
+    def find(process):
+        usual = find_usual(process)
+        delay = next(delays, 0) if tuple(process.argv[:-1]) == SHOW_START_TIMEOUT else 0
+        return (lambda process: process.after(delay, lambda: usual(process))) if delay else usual
+
+    machine.find_program = find
     unit = cluster.node("alpha").guard.kernel.systemd.unit("web.service")
     unit.start_time, unit.start_timeout = 45.0, own_timeout
     return cluster.start()
@@ -42,6 +52,13 @@ def test_time_spans_of_systemctl(output, seconds):
 def test_unit_gets_its_own_start_timeout(own_timeout):
     cluster = slow_unit("", own_timeout)
     assert cluster.wait(lambda: cluster.engine().table.actives(0), 55)
+    assert "timed out" not in note(cluster)
+
+
+@pytest.mark.parametrize("query_delays", [[60], [15, 15, 15]])
+def test_unit_gets_its_own_start_timeout_from_a_slow_systemd(query_delays):
+    cluster = slow_unit("", "1min 30s", query_delays)
+    assert cluster.wait(lambda: cluster.engine().table.actives(0) or "timed out" in note(cluster), 90)
     assert "timed out" not in note(cluster)
 
 

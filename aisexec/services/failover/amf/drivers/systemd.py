@@ -31,6 +31,9 @@ MISSING_STATES: Final = {"not-found": "is not installed", "masked": "is masked"}
 SHOW_TIMEOUT: Final = 5.0
 """Seconds for which a start waits for a property of the systemd unit."""
 
+START_TIMEOUT_QUERIES: Final = (SHOW_TIMEOUT, 2 * SHOW_TIMEOUT, 4 * SHOW_TIMEOUT)
+"""The timeout of each attempt to read a unit's start timeout. An overloaded node needs that value most."""
+
 UNLIMITED_TIMEOUT: Final = 600.0
 """The start or stop timeout in seconds of a systemd unit that has none. A job that hangs must still end."""
 
@@ -49,8 +52,11 @@ def own_start_timeout(env: UnitEnvironment, component: Component) -> Task:
     if not (component.systemd_unit and is_default):
         return 0.0
     command = Command((*SHOW_START_TIMEOUT, component.systemd_unit), {}, keeps=False)
-    result = yield from env.run(component, command, SHOW_TIMEOUT)
-    return 0.0 if result.status else parse_timeout(result.output)
+    for timeout in START_TIMEOUT_QUERIES:
+        result = yield from env.run(component, command, timeout)
+        if not result.timed_out:
+            return 0.0 if result.status else parse_timeout(result.output)
+    return 0.0
 
 
 def find_end(env: UnitEnvironment, component: Component) -> Task:
