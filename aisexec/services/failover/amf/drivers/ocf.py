@@ -46,6 +46,8 @@ FEATURE_SET: Final = "3.16.2"
 
 REDIS_PASSWORD_READER: Final = "$HA_SBIN_DIR/redis-password.bash"
 """The file that lets Redis's agent read a password in quotes. Bash expands the variable."""
+MARIADB_PASSWORD_HIDER: Final = "$HA_SBIN_DIR/mariadb-password.bash"
+"""The file that keeps the password of MariaDB's agent out of its client's arguments."""
 
 METADATA_TIMEOUT: Final = 10.0
 START_TIMEOUT, MONITOR_TIMEOUT, NOTIFY_TIMEOUT, MONITOR_INTERVAL = 60.0, 30.0, 20.0, 10.0
@@ -140,6 +142,7 @@ def base_variables(component: Component, node: str) -> dict[str, str]:
     return {
         **({AGENT_SECRETS: "\n".join(secrets)} if secrets else {}),
         **({"BASH_ENV": REDIS_PASSWORD_READER} if kind in ("redis", "valkey") else {}),
+        **({"BASH_ENV": MARIADB_PASSWORD_HIDER} if kind == "mariadb" else {}),
         "OCF_ROOT": OCF_ROOT,
         "OCF_RA_VERSION_MAJOR": "1",
         "OCF_RA_VERSION_MINOR": "1",

@@ -84,3 +84,24 @@ def test_failed_command_of_an_agent_is_logged_without_its_password(logged, comma
     *_, priority, message = logged(f". {FUNCTIONS}; ! ocf_run {command}", "Canary")
     assert priority == "daemon.err"
     assert message.rstrip().endswith("(not shown)")
+
+
+@pytest.mark.parametrize("is_path", [False, True])
+@pytest.mark.parametrize(
+    ("arguments", "seen"),
+    [
+        ("--user=root --password='a$*' -e \"set 'a\\$*'\" -N", "--user=root -N|a$*|set 'a$*'\n"),
+        ("--user=root --password=a", "--user=root|a|input"),
+        ("--user=root --password= -e 'do 1'", "--user=root --password=||do 1\n"),
+        ("--user=replica --password=a -e 'do 1'", "--user=replica --password=a -e do 1||input"),
+    ],
+)
+def test_mariadb_client_gets_no_password_of_root_as_an_argument(tmp_path, is_path, arguments, seen):
+    client = tmp_path / "mysql"
+    client.write_text('#!/bin/sh\nprintf "%s|%s|" "$*" "$MYSQL_PWD"; cat; exit 3')
+    client.chmod(0o755)
+    env = environment(agent(client_binary=str(client)) if is_path else agent())
+    env = {**env, "PATH": f"{tmp_path}:/usr/bin:/bin", "HA_SBIN_DIR": str(AGENTS_COMMANDS)}
+    argv = "bash", "-c", f'"${{OCF_RESKEY_client_binary-mysql}}" {arguments}'
+    done = subprocess.run(argv, env=env, input="input", capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout, done.stderr) == (3, seen, "")
