@@ -63,7 +63,7 @@ def test_inherited_methods_of_a_dictionary_are_linear(dictionary):
     assert sorted(dictionary.values()) == sorted(content.values())
     assert ("key1", b"1") in dictionary.items()
     assert "key1" in dictionary
-    assert requests_of(dictionary.popitem) == 3
+    assert requests_of(dictionary.popitem) == 2
     assert requests_of(dictionary.clear) < 20
     assert len(dictionary) == 0
     with pytest.raises(KeyError):
