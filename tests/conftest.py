@@ -67,7 +67,7 @@ def pytest_configure(config):
         abilities.insist_on_all()
     config.stash[ENVIRONMENT] = forking.environment()
     if config.getoption("--recent"):
-        config.pluginmanager.register(shards.Recent(shards.recent_files()), "recent")
+        config.pluginmanager.register(shards.Recent(shards.recent_files(), shards.read_times()), "recent")
     if hasattr(config, "workerinput"):
         config.pluginmanager.register(WorkerLock(config))
     else:

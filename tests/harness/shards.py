@@ -37,6 +37,7 @@ BASE_FILES = (
     "tests/sim/test_*checker*.py",
     "tests/unit/guard/test_random_runs.py",
     "tests/cluster/test_upgrade*.py",
+    "tests/cluster/test_released_state.py",
 )
 """The tests of the safety checkers with planted faults, and those of the upgrade."""
 
@@ -44,8 +45,9 @@ BASE_MARK = "previous_release"
 CI_RANK = TIERS.index("ci")
 
 RECENT_COMMITS = 100
-RECENT_SECONDS = 240
-"""With `--recent`, no test starts later than this, so that the last one ends within five minutes."""
+RECENT_SECONDS = 300
+TEST_SECONDS = 60
+"""With `--recent`, a test starts only if this much of RECENT_SECONDS is left."""
 
 
 def read_times():
@@ -124,8 +126,10 @@ def recent_files(checkout=ROOT):
 class Recent:
     """The plugin for `--recent`. It runs the most recently changed files first, until the time is over."""
 
-    def __init__(self, files, clock=time.monotonic):
+    def __init__(self, files, times, clock=time.monotonic):
         self._positions = {ROOT / file: position for position, file in enumerate(files)}
+        self._times = {ROOT / file: seconds for file, seconds in times.items()}
+        self._begun = set()
         self._clock = clock
         self._deadline = clock() + RECENT_SECONDS
 
@@ -138,9 +142,12 @@ class Recent:
         items.sort(key=lambda item: self._positions.get(item.path, 0) * (-1 if is_simulated(item) else 1))
 
     @pytest.hookimpl(tryfirst=True)
-    def pytest_runtest_setup(self):
-        if self._clock() > self._deadline:
+    def pytest_runtest_setup(self, item):
+        # A file begins only if its recorded time is left, because it may consist of one long test.
+        file_seconds = 0 if item.path in self._begun else self._times.get(item.path, 0)
+        if self._clock() + max(TEST_SECONDS, file_seconds) > self._deadline:
             pytest.skip("the time for recently changed files is over; their own shards run them")
+        self._begun.add(item.path)
 
     def pytest_sessionfinish(self, session):
         if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:

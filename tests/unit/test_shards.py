@@ -92,11 +92,25 @@ def test_recent_files_are_newest_first(tmp_path):
     assert shards.recent_files(tmp_path) == expected
 
 
-def test_no_recent_test_starts_after_the_time_is_over():
-    times = iter([100.0, 100.0 + shards.RECENT_SECONDS, 101.0 + shards.RECENT_SECONDS])
-    recent = shards.Recent(["tests/unit/test_new.py"], clock=lambda: next(times))
+def test_only_recent_files_are_collected():
+    recent = shards.Recent(["tests/unit/test_new.py"], {})
     assert recent.pytest_ignore_collect(ROOT / "tests/unit/test_old.py")
     assert not recent.pytest_ignore_collect(ROOT / "tests/unit/test_new.py")
-    recent.pytest_runtest_setup()
-    with pytest.raises(pytest.skip.Exception, match="is over"):
-        recent.pytest_runtest_setup()
+
+
+def test_recent_test_starts_only_if_it_can_end_in_time():
+    def starts(file, at):
+        now[0] = at
+        try:
+            recent.pytest_runtest_setup(SimpleNamespace(path=ROOT / file))
+        except pytest.skip.Exception:
+            return False
+        return True
+
+    now = [0.0]
+    recent = shards.Recent([], {"begun": 200.0, "long": 200.0}, clock=lambda: now[0])
+    assert starts("begun", at=100)
+    assert not starts("long", at=101)
+    assert starts("begun", at=240)
+    assert starts("new", at=240)
+    assert not starts("begun", at=241)
