@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from aisexec_guard.core.time_spans import parse_time_span
 
 CLIENTS: Final = ("docker", "podman", "podman-remote", "nerdctl", "docker-compose", "podman-compose")
-_ENGINE_UNITS: Final = frozenset(
+ENGINE_UNITS: Final = frozenset(
     {
         "docker.service", "docker.socket", "snap.docker.dockerd.service", "containerd.service",
         "podman.service", "podman.socket",
@@ -90,7 +90,7 @@ def stops_container(properties: Mapping[str, str]) -> bool:
     if starts:
         return not all(start.stays_in_cgroup for start in starts)
     required = " ".join(properties.get(name, "") for name in _REQUIRES).split()
-    return any(map(_client_calls, stops)) or not _ENGINE_UNITS.isdisjoint(required)
+    return any(map(_client_calls, stops)) or not ENGINE_UNITS.isdisjoint(required)
 
 
 def has_interrupted_stop(properties: Mapping[str, str]) -> bool:
