@@ -1,8 +1,8 @@
 """Runtime drop-ins that keep systemd from stopping or restarting what the cluster controls.
 
 At shutdown systemd stops a unit only after those that are ordered after it (systemd.unit(5)). So the daemon
-is ordered after its services' units, login sessions and mounts, and after the storage services. The files are
-under /run and are written once the daemon runs, so they never delay a boot.
+is ordered after its services' units, login sessions and mounts, and after the host's units that their stops
+need. The files are under /run and are written once the daemon runs, so they never delay a boot.
 
 An order also delays a start, and a daemon that restarts together with a slow unit would lose its lease. So
 the order leads through TARGET, which has a job at shutdown, but none in a restart.
@@ -11,12 +11,13 @@ the order leads through TARGET, which has a job at shutdown, but none in a resta
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from aisexec_guard.core.containers import ENGINE_UNITS
 from aisexec_guard.core.effects import Spawn
 from aisexec_guard.core.events import Event, Exited
 from aisexec_guard.core.processes import RELOAD_TIMEOUT
@@ -35,13 +36,34 @@ RETRY_DELAY: Final = 30.0
 """Seconds before systemd is asked about TARGET again if it has not answered, as during a busy boot."""
 
 STORAGE: Final = (
-    "blk-availability.service", "drbd.service", "iscsi.service", "iscsid.service", "lvm2-monitor.service",
-    "multipathd.service", "open-iscsi.service", "rbdmap.service", "resource-agents-deps.target",
+    "blk-availability.service", "drbd.service", "drbd-configured.target", "drbd-graceful-disconnect.service",
+    "drbd-graceful-down.service", "iscsi.service", "iscsid.service", "lvm2-monitor.service",
+    "multipathd.service", "open-iscsi.service", "rbdmap.service",
 )  # fmt: skip
 """The units that take block devices away when they stop."""
 
+LIBVIRT: Final = (
+    "libvirt-guests.service", "libvirtd.service", "virt-guest-shutdown.target", "virtqemud.service",
+)  # fmt: skip
+"""The first ends all guests when it stops, and libvirt orders the scope of each guest before the target."""
+
+SYSTEM_LOGS: Final = ("rsyslog.service", "syslog-ng.service")
+"""They record how the services have stopped."""
+
+AGENTS_TARGET: Final = "resource-agents-deps.target"
+"""OCF agents order this target after the units that they need."""
+
 GATEWAY: Final = "aisexec-gateway.service"
 """Services need it until they have stopped. Its unit file orders it only for a daemon that has TARGET."""
+
+HOST_UNITS: Final = (*STORAGE, *sorted(ENGINE_UNITS), *LIBVIRT, *SYSTEM_LOGS, AGENTS_TARGET, GATEWAY)
+"""The units that outlive the daemon at shutdown, unless they are left out. The order starts none of them."""
+
+HOST_FAMILIES: Final = ("drbd@.service", "libpod-.scope")
+"""Further such units, by the template or prefix whose drop-ins they share (systemd.unit(5)).
+
+podman puts each container and its monitor in a scope, to which a shutdown would send SIGTERM at once.
+"""
 
 SESSION: Final = """\
 [Unit]
@@ -53,6 +75,15 @@ IgnoreOnIsolate=yes
 """The template of the targets that order login sessions."""
 
 RunTool = Callable[[Spawn, Callable[[Event], object]], object]
+
+
+def host_unit(unit: str) -> str:
+    """Return the entry of HOST_UNITS or HOST_FAMILIES that covers a unit, or ""."""
+    for family in HOST_FAMILIES:
+        prefix, suffix = os.path.splitext(family)
+        if unit.startswith(prefix) and unit.endswith(suffix):
+            return family
+    return unit if unit in HOST_UNITS else ""
 
 
 class DropIns:
@@ -84,6 +115,10 @@ class DropIns:
         """The seconds that replace the start timeout of each unit that has extended it."""
         self._later_unit = self._daemon
         """The unit before which all others are ordered: TARGET, or a daemon that does not come after it."""
+        self._has_asked = False
+        """False while `_later_unit` is only a guess. The host's units then keep their present order."""
+        self._left_out: set[str] = set()
+        """The host's units that are not ordered. A step's unit stays here until its stop has begun."""
         self._must_ask = False
         """True if systemd is to be asked about TARGET before the next reload."""
         self._retry: Timer | None = None
@@ -122,7 +157,16 @@ class DropIns:
         if unit:
             self._units[component] = unit
             self._order_unit(unit)
+        if stepped := [name for name in (before, unit) if name and host_unit(name)]:
+            self.leave_out([*self._left_out, *stepped])
         self._reload_soon()
+
+    def leave_out(self, units: Iterable[str]) -> None:
+        """Order all of the host's units except these, and except those that steps control."""
+        self._left_out = set(filter(None, map(host_unit, units)))
+        if self._has_asked:
+            self._order_host_units()
+            self._reload_soon()
 
     def set_start_timeout(self, component: str, seconds: float) -> None:
         """Replace the start timeout of a component's unit, or restore it if `seconds` is 0.
@@ -150,10 +194,11 @@ class DropIns:
         self._reload_soon()
 
     def snapshot(self) -> dict[str, Any]:
-        return {"units": self._units, "is_stale": self.is_pending}
+        return {"units": self._units, "is_stale": self.is_pending, "left_out": sorted(self._left_out)}
 
     def resume(self, snapshot: dict[str, Any]) -> None:
         self._units, self._is_stale = snapshot["units"], snapshot["is_stale"]
+        self._left_out = set(snapshot.get("left_out", ()))  # 2.1.0 leaves none out
         self._unread = dict.fromkeys(self._units if self._is_stale else ())
         self.refresh()
 
@@ -163,10 +208,21 @@ class DropIns:
             return
         self._units.clear()
         self._start_timeouts.clear()
+        kept = [self._path(unit) for unit in (self._daemon, TARGET, *HOST_FAMILIES)]
         for path in self._directory.glob(f"*.d/{self._name}"):
-            if path not in (self._path(self._daemon), self._path(TARGET)):
+            if path not in kept:
                 self._delete(path)
         self._reload_soon()
+
+    def _order_host_units(self) -> None:
+        left_out = {*self._left_out, *map(host_unit, self._units.values())}
+        earlier = " ".join(unit for unit in HOST_UNITS if unit not in left_out)
+        self._write(self._path(self._later_unit), f"[Unit]\nAfter={earlier}\n")
+        for family in HOST_FAMILIES:
+            if family in left_out:
+                self._delete(self._path(family))
+            else:
+                self._write(self._path(family), f"[Unit]\nBefore={self._later_unit}\n")
 
     def _order_unit(self, unit: str) -> None:
         no_restart = "[Service]\nRestart=no\n" if unit.endswith(".service") else ""
@@ -236,7 +292,8 @@ class DropIns:
             for shown in parse_properties(event.output)
         )
         self._later_unit = TARGET if has_target else self._daemon
-        self._write(self._path(self._later_unit), f"[Unit]\nAfter={' '.join(STORAGE)} {GATEWAY}\n")
+        self._has_asked = True
+        self._order_host_units()
         self._write(self._directory / self.session_target(""), f"{SESSION}Before={self._later_unit}\n")
         self._delete(self._path(self._daemon if has_target else TARGET))
         for unit in self._units.values():

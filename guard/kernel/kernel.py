@@ -13,6 +13,7 @@ from aisexec_guard.core.unit_members import SHOW, SHOW_TIMEOUTS
 from aisexec_guard.core.unit_names import full_name, parse_command, unit_stopped_by
 from aisexec_guard.kernel.addresses import Addresses
 from aisexec_guard.kernel.drop_ins import DropIns
+from aisexec_guard.kernel.host_order import HostOrder
 from aisexec_guard.kernel.jobs import Emit, Job, Jobs, end_at_once
 from aisexec_guard.kernel.links import Links
 from aisexec_guard.kernel.login_sessions import LoginSessions
@@ -55,6 +56,7 @@ class Kernel:
         self._unit_queries = [UnitQueries(loop, jobs, emit, prefix) for prefix in (SHOW, *SHOW_TIMEOUTS)]
         self._unit_watches = UnitWatches(systemd, self._report)
         unit_processes = UnitProcesses(lambda text: self._report(Notice(text)))
+        self._host_order = HostOrder(loop, jobs.spawn, drop_ins, lambda text: self._report(Notice(text)))
         if drop_ins.daemon:
             order = SessionOrder(jobs.spawn, drop_ins, lambda text: self._report(Notice(text)))
             LoginSessions(loop, jobs, unit_processes, order, is_kept)
@@ -108,7 +110,11 @@ class Kernel:
 
     def _start(self, effect: effects.Spawn, spawn: Callable[[effects.Spawn], object]) -> None:
         if tuple(effect.argv[:2]) == ("systemctl", "stop"):
-            self._unit_jobs.drop_queued_starts({*map(full_name, effect.argv[2:])})
+            units = {*map(full_name, effect.argv[2:])}
+            self._unit_jobs.drop_queued_starts(units)
+            self._host_order.on_stop(units)
+        elif unit := unit_stopped_by(effect.argv):
+            self._host_order.on_stop([full_name(unit)])
         command = None if effect.identity.user else parse_command(effect.argv)
         if command is None or not self._unit_jobs.begin(effect, command):
             spawn(effect)

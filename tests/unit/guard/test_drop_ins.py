@@ -7,7 +7,7 @@ import pytest
 from aisexec_guard.core.events import Exited
 from aisexec_guard.core.unit_names import mount_unit
 from aisexec_guard.kernel import drop_ins
-from aisexec_guard.kernel.drop_ins import RELOAD, SHOW_TARGET, TARGET, UNIT_VARIABLE, DropIns
+from aisexec_guard.kernel.drop_ins import HOST_FAMILIES, RELOAD, SHOW_TARGET, TARGET, UNIT_VARIABLE, DropIns
 from aisexec_guard.kernel.loop import Loop
 from aisexec_guard.protocol import Lease, Ran, Run
 from tests.harness.wait import wait_until
@@ -26,8 +26,12 @@ class Units:
         )
 
     def files(self):
-        found = self.directory.glob("*.d/*")
+        found = (path for path in self.directory.glob("*.d/*") if path.parent.stem not in HOST_FAMILIES)
         return {path.parent.stem: path.read_text().splitlines()[1:] for path in found}
+
+    def host_units(self):
+        families = [family for family in HOST_FAMILIES if list(self.directory.glob(f"{family}.d/*"))]
+        return {*self.files()[TARGET][1].removeprefix("After=").split(), *families}
 
     def answer(self, argv, output="", status=0):
         self.loop.run_once()
@@ -133,6 +137,37 @@ def test_daemon_without_the_target_stops_before_the_gateway(units):
     units.drop_ins.refresh()
     units.answer(SHOW_TARGET)
     assert "aisexec-gateway.service" in units.files()["corosync.service"][1]
+
+
+def test_engines_and_podmans_scopes_are_ordered_before_the_target_also_without_services(upgraded):
+    upgraded.drop_ins.reset()
+    assert {"docker.service", "containerd.service", "libvirtd.service"} < upgraded.host_units()
+    (scopes,) = upgraded.directory.glob("libpod-.scope.d/*")
+    assert scopes.read_text().splitlines()[1:] == ["[Unit]", f"Before={TARGET}"]
+
+
+@pytest.mark.parametrize(("unit", "entry"), [("docker.service",) * 2, ("drbd@r0.service", "drbd@.service")])
+def test_unit_of_a_step_is_left_out_until_a_search_after_its_release(upgraded, unit, entry):
+    everything = upgraded.host_units()
+    assert upgraded.passes_after_one_reload({"engine": unit})
+    upgraded.drop_ins.leave_out([])
+    assert not upgraded.drop_ins.is_pending
+    assert everything - upgraded.host_units() == {entry}
+    assert upgraded.passes_after_one_reload({"engine": ""})
+    assert everything - upgraded.host_units() == {entry}
+    upgraded.drop_ins.leave_out([])
+    upgraded.answer(RELOAD)
+    assert upgraded.host_units() == everything
+
+
+def test_upgrade_keeps_a_unit_left_out(upgraded):
+    upgraded.drop_ins.leave_out(["libvirtd.service"])
+    upgraded.answer(RELOAD)
+    resumed = Units(upgraded.directory)
+    resumed.drop_ins.resume(upgraded.drop_ins.snapshot())
+    resumed.answer(SHOW_TARGET, WITH_TARGET)
+    assert "libvirtd.service" not in resumed.host_units()
+    assert not resumed.drop_ins.is_pending
 
 
 def test_failed_reloads_block_nothing_and_are_logged_once(units):

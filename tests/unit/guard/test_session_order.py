@@ -6,7 +6,8 @@ import pytest
 
 from aisexec_guard.core.events import Exited
 from aisexec_guard.kernel import session_order
-from aisexec_guard.kernel.session_order import CHECK_INTERVAL, FAILURE_DELAY, SHOW, SessionOrder
+from aisexec_guard.kernel.order_search import FAILURE_DELAY, SHOW
+from aisexec_guard.kernel.session_order import CHECK_INTERVAL, SessionOrder
 
 pytestmark = pytest.mark.tier("test")
 
@@ -34,7 +35,7 @@ class Systemd:
         verb, units = command.argv[1], command.argv[len(SHOW) :]
         if verb != "show":
             self.jobs.append(f"{verb} {command.argv[-1]}")
-        blocks = (f"Id={unit}\nBefore={self.before.get(unit, '')}" for unit in units)
+        blocks = (f"Names={unit}\nBefore={self.before.get(unit, '')}" for unit in units)
         emit(Exited(command.resource, int(verb in self.failing), "\n\n".join(blocks)))
 
     def jobs_for(self, *names, after=0.0, inode=1):

@@ -1,0 +1,132 @@
+"""Finds the host's units that must not be ordered before the daemon, and keeps the agents' target active.
+
+`DropIns` makes HOST_UNITS outlive the daemon. That order does harm in two cases:
+
+* The unit also comes after the daemon, as libvirt does through a remote mount that needs DLM. systemd would
+  break the cycle at shutdown by dropping any of its stop jobs.
+* The daemon waits for the stop of a step's unit, and that stop waits for the host's unit, as containerd's
+  does for Docker.
+
+Agents and operators add orders at any time, but each needs a reload of systemd. So a search follows it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Final
+
+from aisexec_guard.core.unit_members import parse_properties
+from aisexec_guard.kernel.drop_ins import AGENTS_TARGET, DropIns, host_unit
+from aisexec_guard.kernel.loop import Loop, now
+from aisexec_guard.kernel.order_search import (
+    FAILURE_DELAY,
+    Chains,
+    Procedure,
+    Runner,
+    RunTool,
+    cycle_advice,
+    units_after,
+)
+
+POLL_INTERVAL: Final = 1.0
+"""Seconds between two looks for a reason to search."""
+CHECK_INTERVAL: Final = 60.0
+"""Seconds between two searches without such a reason."""
+
+GENERATED_UNITS: Final = Path("/run/systemd/generator")
+"""systemd writes this directory again in every reload (systemd.generator(7))."""
+
+LIST_JOBS: Final = ("systemctl", "list-jobs", "--no-legend", "--full")
+SHOW_AGENTS_TARGET: Final = ("systemctl", "show", "--property=LoadState,ActiveState", AGENTS_TARGET)
+START_AGENTS_TARGET: Final = (
+    "systemctl", "start", "--no-block", "--job-mode=ignore-dependencies", AGENTS_TARGET,
+)  # fmt: skip
+"""Only an active target keeps its order. In this mode, it neither starts an engine nor waits for one."""
+
+_BOOT_STAGES: Final = ("local-fs.target", "sysinit.target", "basic.target")
+"""The daemon itself comes after these, so no order that is left out would let them stop earlier."""
+
+
+class HostOrder:
+    """Tells `DropIns` which of the host's units to leave out."""
+
+    def __init__(self, loop: Loop, run: RunTool, drop_ins: DropIns, log: Callable[[str], object]) -> None:
+        self._loop = loop
+        self._runner = Runner(run)
+        self._drop_ins = drop_ins
+        self._log = log
+        self._stopping: set[str] = set()
+        """The units that the guard has begun to stop, until their jobs no longer wait for another."""
+        self._reloaded_at = 0
+        self._due_at = 0.0
+        self._warnings: set[str] = set()
+        """The last search's warnings. They are not repeated while they hold."""
+        if drop_ins.daemon:
+            loop.call_later(POLL_INTERVAL, self._look)
+
+    def on_stop(self, units: Iterable[str]) -> None:
+        """Note that the guard is about to wait for the stop of these units."""
+        if self._drop_ins.daemon:
+            self._stopping.update(units)
+            self._due_at = 0.0
+
+    def _look(self) -> None:
+        self._loop.call_later(POLL_INTERVAL, self._look)
+        if self._runner.is_busy or self._drop_ins.is_pending:
+            return
+        reloaded_at = _last_reload()
+        if reloaded_at != self._reloaded_at or now() >= self._due_at:
+            self._reloaded_at = reloaded_at
+            self._due_at = now() + CHECK_INTERVAL
+            self._runner.start(self._update())
+
+    def _update(self) -> Procedure[None]:
+        # Inactive units count too, because they can start without a reload.
+        cycles = yield from units_after([self._drop_ins.daemon], lambda unit: unit != "shutdown.target")
+        awaited = yield from self._awaited_units()
+        if cycles is None or awaited is None or self._stopping:
+            self._due_at = min(self._due_at, now() + FAILURE_DELAY)
+        if cycles is None or awaited is None:
+            return
+        self._drop_ins.leave_out([*cycles, *awaited])
+        self._warn(cycles)
+        shown = yield SHOW_AGENTS_TARGET
+        if {"LoadState": "loaded", "ActiveState": "inactive"} in parse_properties(shown.output):
+            yield START_AGENTS_TARGET
+
+    def _awaited_units(self) -> Procedure[Chains | None]:
+        """Return the units whose stops wait, and the units for whose stops they do."""
+        begun = set(self._stopping)
+        if not begun:
+            return {}
+        listed = yield LIST_JOBS
+        if listed.status:
+            return None
+        jobs = (line.split() for line in listed.output.splitlines())
+        states = {words[1]: words[3] for words in jobs if len(words) == 4 and words[2] == "stop"}
+        waiting = {unit for unit in begun if states.get(unit) == "waiting"}
+        self._stopping -= begun - waiting
+        return (yield from units_after(sorted(waiting), (states.keys() - set(_BOOT_STAGES)).__contains__))
+
+    def _warn(self, cycles: Chains) -> None:
+        chains = {chain for unit, chain in cycles.items() if host_unit(unit)}
+        # The advice for the first of the host's units in a chain also helps the later ones.
+        warnings = {_cycle_warning(chain) for chain in chains if not any(map(host_unit, chain[:-1]))}
+        for warning in sorted(warnings - self._warnings):
+            self._log(warning)
+        self._warnings = warnings
+
+
+def _last_reload() -> int:
+    try:
+        return GENERATED_UNITS.stat().st_ctime_ns
+    except OSError:
+        return 0
+
+
+def _cycle_warning(chain: tuple[str, ...]) -> str:
+    return (
+        f"A shutdown will stop {chain[-1]} before the services that may need it, because "
+        f"systemd starts units in this order: {', '.join(chain)}. {cycle_advice(chain)}"
+    )

@@ -1,0 +1,136 @@
+"""The guard leaves out an order of the host's units that would close a cycle, or block a step's stop."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from aisexec_guard.core.events import Exited
+from aisexec_guard.kernel import host_order
+from aisexec_guard.kernel.drop_ins import AGENTS_TARGET, TARGET, host_unit
+from aisexec_guard.kernel.host_order import (
+    CHECK_INTERVAL,
+    LIST_JOBS,
+    POLL_INTERVAL,
+    SHOW_AGENTS_TARGET,
+    START_AGENTS_TARGET,
+    HostOrder,
+)
+from aisexec_guard.kernel.order_search import FAILURE_DELAY, SHOW
+
+ORDERS = {
+    "corosync.service": "shutdown.target multi-user.target",
+    "containerd.service": f"docker.service {TARGET}",
+    "firewalld.service": "docker.service libvirtd.service",
+    "docker.service": TARGET,
+    "remote-fs.target": "libvirtd.service",
+    "libvirtd.service": f"{AGENTS_TARGET} {TARGET}",
+    TARGET: "corosync.service",
+    "srv.mount": "local-fs.target",
+    "local-fs.target": "iscsid.service",
+}
+GFS2 = {"corosync.service": "dlm.service", "dlm.service": "mnt.mount", "mnt.mount": "remote-fs.target"}
+
+
+class Systemd:
+    def __init__(self):
+        self.before, self.aliases, self.jobs = dict(ORDERS), {}, {}
+        self.target = "LoadState=not-found\nActiveState=inactive"
+        self.commands, self.lines, self.left_out = [], [], set()
+        self.now, self.reloads, self.status = 0.0, 0, 0
+        loop = SimpleNamespace(call_later=lambda delay, action: setattr(self, "timer", action))
+        drop_ins = SimpleNamespace(daemon="corosync.service", is_pending=False, leave_out=self.leave_out)
+        self.order = HostOrder(loop, self.run, drop_ins, self.lines.append)
+
+    def leave_out(self, units):
+        self.left_out = set(filter(host_unit, units))
+
+    def show(self, unit):
+        return f"Names={unit} {self.aliases.get(unit, '')}\nBefore={self.before.get(unit, '')}"
+
+    def run(self, command, emit, output_max):
+        self.commands.append(command.argv)
+        jobs = "\n".join(f"7 {unit} stop {state}" for unit, state in self.jobs.items())
+        shown = "\n\n".join(map(self.show, command.argv[len(SHOW) :]))
+        output = {LIST_JOBS: jobs, SHOW_AGENTS_TARGET: self.target}.get(command.argv, shown)
+        emit(Exited(command.resource, self.status, output))
+
+    def after(self, seconds=POLL_INTERVAL):
+        self.now += seconds
+        self.commands = []
+        self.timer()
+        return self.left_out
+
+    def after_reload(self, orders):
+        self.before = ORDERS | orders
+        self.reloads += 1
+        return self.after()
+
+
+@pytest.fixture
+def systemd(monkeypatch):
+    fake = Systemd()
+    monkeypatch.setattr(host_order, "now", lambda: fake.now)
+    monkeypatch.setattr(host_order, "_last_reload", lambda: fake.reloads)
+    assert fake.after() == set()
+    return fake
+
+
+def test_quiet_host_is_rarely_searched(systemd):
+    systemd.after()
+    assert not systemd.commands
+    systemd.after(CHECK_INTERVAL)
+    assert systemd.commands
+
+
+def test_cycle_is_left_out_and_reported_once_while_it_lasts(systemd):
+    assert systemd.after_reload(GFS2) == {"libvirtd.service", AGENTS_TARGET}
+    systemd.after(CHECK_INTERVAL)
+    [warning] = systemd.lines
+    assert "will stop libvirtd.service before" in warning
+    assert "Add nofail to the options of mnt.mount," in warning
+    assert systemd.after_reload(GFS2 | {"mnt.mount": ""}) == set()
+
+
+def test_engine_after_the_boot_target_is_a_cycle(systemd):
+    assert systemd.after_reload({"multi-user.target": "docker.service"}) == {"docker.service"}
+
+
+def test_unit_is_left_out_under_all_its_names(systemd):
+    systemd.aliases = {"open-iscsi.service": "iscsi.service"}
+    left_out = systemd.after_reload({"corosync.service": "open-iscsi.service"})
+    assert left_out == {"open-iscsi.service", "iscsi.service"}
+
+
+def test_failed_search_changes_nothing_and_is_repeated(systemd):
+    left_out = systemd.after_reload(GFS2)
+    systemd.status = 1
+    assert systemd.after_reload({}) == left_out
+    systemd.status = 0
+    assert systemd.after(FAILURE_DELAY) == set()
+
+
+def test_only_the_units_for_which_a_steps_stop_waits_are_left_out(systemd):
+    systemd.jobs = dict.fromkeys(["firewalld.service", "docker.service", "iscsid.service"], "waiting")
+    assert systemd.after(CHECK_INTERVAL) == set()
+    systemd.order.on_stop(["firewalld.service"])
+    assert systemd.after() == {"docker.service"}
+    assert systemd.after(FAILURE_DELAY) == {"docker.service"}
+    systemd.jobs["firewalld.service"] = "running"
+    assert systemd.after(FAILURE_DELAY) == set()
+    assert not systemd.lines
+
+
+def test_storage_stays_ordered_if_that_would_not_help_a_stop(systemd):
+    systemd.jobs = dict.fromkeys(["srv.mount", "local-fs.target", "iscsid.service"], "waiting")
+    systemd.order.on_stop(["srv.mount"])
+    assert systemd.after() == set()
+
+
+@pytest.mark.parametrize(
+    ("load_state", "state", "is_started"),
+    [("loaded", "inactive", True), ("loaded", "active", False), ("not-found", "inactive", False)],
+)
+def test_agents_target_is_started_once_it_is_installed(systemd, load_state, state, is_started):
+    systemd.target = f"LoadState={load_state}\nActiveState={state}"
+    systemd.after_reload({})
+    assert (START_AGENTS_TARGET in systemd.commands) == is_started
