@@ -32,6 +32,10 @@ OF_KIND = {
     "mariadb": "mariadb-server resource-agents openssh-server python3 logrotate",
     "nginx": "openssh-server nginx curl python3 logrotate",
     "containers": "docker.io podman crun busybox-static openssh-server python3 logrotate",
+    "libvirt": (
+        "libvirt-daemon-system libvirt-clients qemu-system-x86 libxml2-utils resource-agents openssh-server"
+        " python3 logrotate"
+    ),
     "servers": (
         "openssh-server python3 logrotate curl mariadb-server redis-server haproxy apache2 samba smbclient"
     ),
