@@ -21,6 +21,7 @@ from aisexec.services.ledger.charter import Charter, Charters, Use
 from aisexec.services.ledger.facts import (
     SERVICE,
     AskRenewal,
+    AskTerm,
     BeginEarlyTerm,
     BeginTerm,
     Change,
@@ -42,7 +43,9 @@ FILE_FORMAT: Final = 3
 
 _HEAD: Final = struct.Struct("<QB")
 """The header: the ring's sequence number, and the index of the message type in `_KINDS`. JSON follows."""
-_KINDS: Final = (Hello, Status, BeginTerm, EndTerm, Change, ConfirmOff, AskRenewal, BeginEarlyTerm, OpenTerm)
+_KINDS: Final = (
+    Hello, Status, BeginTerm, EndTerm, Change, ConfirmOff, AskRenewal, BeginEarlyTerm, OpenTerm, AskTerm,
+)  # fmt: skip
 
 MESSAGE_SIZE: Final = EXEC_HEADER.size + _HEAD.size
 

@@ -197,8 +197,14 @@ class ConfirmOff(NamedTuple):
     is_running: bool = False
 
 
+class AskTerm(NamedTuple):
+    """A member announces that it has quorum in a ring without a term, or withdraws that announcement."""
+
+    has_quorum: bool
+
+
 CoordinatorMessage = BeginTerm | BeginEarlyTerm | OpenTerm | EndTerm | Change
-LedgerMessage = Hello | Status | AskRenewal | ConfirmOff | CoordinatorMessage
+LedgerMessage = Hello | Status | AskRenewal | AskTerm | ConfirmOff | CoordinatorMessage
 
 
 class Services(NamedTuple):
@@ -242,6 +248,8 @@ class Ring:
     """The absent nodes that an operator has confirmed off for the ring's next term."""
     renewing: set[int] = field(default_factory=set)
     """The members that have asked for an early term, which renews their leases and no others."""
+    quorate: set[int] = field(default_factory=set)
+    """The members whose last `AskTerm` has announced quorum."""
     stage: RingStage = field(default_factory=RingStage)
     changes: int = 0
     """The number of times that the members have adopted a set of charters."""

@@ -189,6 +189,8 @@ class StageContext:
     def report_nodes_off(self, nodes) -> None:
         self.known_off.extend(nodes)
 
+    def report_quorate_peers(self, exist: bool) -> None: ...
+
     def shut_down(self, reason: str, exit_code: int, *, leave: bool) -> None:
         self.shutdowns.append((reason, exit_code, leave))
 

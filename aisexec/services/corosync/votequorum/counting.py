@@ -176,7 +176,8 @@ class Counting:
             keys.set(NO_MAJORITY_KEY, no_majority)
         self._publish_differences()
         if ballot.wait_for_all and ballot.waiting:
-            if total != ballot.us.expected_votes:
+            joins_quorum = ballot.has_quorate_peers and _has_quorum(ballot, total)
+            if total != ballot.us.expected_votes and not joins_quorum:
                 self._log_waiting(total, ballot.us.expected_votes)
                 return
             self.wait(False)

@@ -151,6 +151,8 @@ class Ballot:
         self.wait_for_all = options.wait_for_all
         self.waiting = options.wait_for_all
         """True while wait_for_all withholds quorum until all nodes have been seen together."""
+        self.has_quorate_peers = False
+        """True while the ledger knows that a member has quorum. Enough votes then end the wait."""
         self.last_man_standing = options.last_man_standing
         self.tie_breaker = options.tie_breaker
         self.allow_downscale = options.allow_downscale

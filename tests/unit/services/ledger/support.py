@@ -7,6 +7,7 @@ from pathlib import Path
 
 from aisexec.services.ledger.charter import Charter, Charters, FenceScope, Use, Voters
 from aisexec.services.ledger.facts import (
+    AskTerm,
     BeginTerm,
     Change,
     ConfirmOff,
@@ -98,6 +99,6 @@ _MEMORY = witness(THREE, *_WAITS, charters=CHANGING, escorts=(5,), kept_device_v
 
 MESSAGES = (
     Hello(_STATUS, _MEMORY, 900), _STATUS, BeginTerm(_MEMORY, TERM), EndTerm(), Change(CHANGING),
-    ConfirmOff(TERM, 3, is_running=True),
+    ConfirmOff(TERM, 3, is_running=True), AskTerm(has_quorum=True),
 )  # fmt: skip
 """One message of each type, with few fields at their defaults."""

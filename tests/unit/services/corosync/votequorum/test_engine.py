@@ -87,6 +87,33 @@ def test_wait_for_all_ends_with_a_quorate_partition_that_has_seen_all() -> None:
     assert node.state == (2, True)
 
 
+def test_wait_for_all_ends_beside_quorate_peers_once_the_votes_suffice() -> None:
+    node = Node(5, wait_for_all=True)
+    node.ring(1, 2)
+    node.service.on_quorate_peers(True)
+    assert node.announced() == Flag.WAIT_FOR_ALL
+    node.info(2, votes=2)
+    assert node.state == (3, True)
+
+
+def test_wait_for_all_continues_if_the_peers_have_lost_quorum_meanwhile() -> None:
+    node = Node(5, wait_for_all=True)
+    node.ring(1, 2)
+    node.service.on_quorate_peers(True)
+    node.service.on_quorate_peers(False)
+    node.info(2, votes=2)
+    assert node.state == (3, False)
+
+
+def test_quorate_peers_cause_a_count_after_a_node_info_has_ended_the_wait() -> None:
+    node = Node(3, wait_for_all=True)
+    node.ring(1, 2)
+    node.info(2, flags=Flag.QUORATE)
+    assert node.state == (2, False)  # as in corosync
+    node.service.on_quorate_peers(True)
+    assert node.state == (2, True)
+
+
 def test_operator_can_cancel_wait_for_all() -> None:
     node = Node(3, wait_for_all=True)
     node.ring(1, 2)
