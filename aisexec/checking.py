@@ -81,7 +81,9 @@ def _wait_for_network(
     path: str | None, loaded: Loaded, machine: Machine
 ) -> tuple[Loaded, Machine, Effective | None]:
     from aisexec.host.boot import Boot
+    from aisexec.host.early_priority import restore_weights
 
+    restore_weights()  # only the services in the daemon's cgroup would use them during the wait
     boot, config = Boot(), None
     while loaded.may_pass and boot.wait(map(str, loaded.errors)):
         loaded, machine, config = read_configuration(path, will_fork=True)

@@ -36,7 +36,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     if options.version:
         print(version_text(sys.argv[0]))
         return ExitCode.OK
-    from aisexec.host.early_priority import raise_priority
+    from aisexec.host.early_priority import raise_priority, raise_weights, restore_weights
 
     starts = not (options.test or options.explain)
     original_nice = raise_priority() if starts and not options.dev else None
@@ -47,7 +47,12 @@ def main(argv: Sequence[str] | None = None) -> int:
         from aisexec.dev import run_dev
 
         return run_dev(options, lambda node_options: _check_and_start(node_options, restore_signals))
-    return _check_and_start(options, restore_signals, original_nice)
+    try:
+        if starts:
+            raise_weights(os.environ.get("AISEXEC_UNIT", ""), keeps_session=options.foreground)
+        return _check_and_start(options, restore_signals, original_nice)
+    finally:
+        restore_weights()  # a start that succeeds has already done so
 
 
 def _check_and_start(

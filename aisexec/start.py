@@ -26,6 +26,7 @@ from aisexec.exit_codes import ExitCode
 from aisexec.exit_limits import STOP_EXTENSION, STOP_PROGRESS_INTERVAL
 from aisexec.host.daemon import DaemonError, Startup, go_to_background
 from aisexec.host.disk_wait import logging_disk_wait
+from aisexec.host.early_priority import restore_weights
 from aisexec.host.early_signals import RESTART_SIGNAL, STOP_SIGNALS, defer_stop_signals
 from aisexec.host.journal_writer import JournalWriter
 from aisexec.host.lazy_programs import LazyPrograms
@@ -247,6 +248,7 @@ def _serve(
     programs.connect(gevent.get_hub().loop, driver.program_event)
     conflicts = AddressConflicts(options.addresses_of(network.nodeid).values(), log_totem)
     conflicts.start()
+    restore_weights()
     startup.succeeded()
     notifier.status(f"node {config.network.nodeid}, looking for other nodes")
     garbage.start()

@@ -13,6 +13,7 @@ from types import FrameType
 from typing import Final
 
 from aisexec.exit_codes import ExitCode
+from aisexec.host.early_priority import restore_weights
 
 RESTART_SIGNAL: Final = signal.SIGRTMIN
 """The signal that shuts the daemon down for an immediate restart, leaving services running."""
@@ -54,4 +55,5 @@ def _ignore(number: int, frame: FrameType | None) -> None:
 
 
 def _exit(number: int, frame: FrameType | None) -> None:
+    restore_weights()
     os._exit(ExitCode.OK)

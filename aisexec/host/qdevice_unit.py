@@ -15,7 +15,6 @@ import subprocess
 import sys
 import time
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Final, NamedTuple
 
 from aisexec.exit_limits import (
@@ -25,6 +24,7 @@ from aisexec.exit_limits import (
     JOB_INTERVAL,
     ORPHAN_TIMEOUT,
 )
+from aisexec.host.early_priority import raise_priority, raise_weights, restore_weights
 
 DAEMON: Final = "corosync.service"
 DEVICE: Final = "corosync-qdevice.service"
@@ -135,6 +135,9 @@ def _exits(host: Host, pid: int, timeout: float) -> bool:
 
 
 if __name__ == "__main__" and sys.argv[1:]:  # systemd passes no pid if the device has already exited
-    with suppress(OSError):
-        os.nice(-20)  # as in the daemon's unit, because a restart must end within the lease
-    stop(Host(), int(sys.argv[1]))
+    raise_priority()  # as in the daemon's start, because a restart must end within the lease
+    raise_weights(DEVICE)
+    try:
+        stop(Host(), int(sys.argv[1]))
+    finally:
+        restore_weights()

@@ -7,6 +7,7 @@ import re
 import signal
 import sys
 import time
+import uuid
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -28,6 +29,9 @@ AISCTL = Path(sys.executable).with_name("aisctl")
 TIMEOUT = 30.0
 HIGHEST = -20
 BUSY_LOOP = ("bash", "-c", "echo; while ((SECONDS < 30)); do :; done")
+BUSY_UNITS = 16
+PINNED = ("taskset", "--cpu-list", str(max(os.sched_getaffinity(0))))
+AUTOGROUP = Path("/proc/sys/kernel/sched_autogroup_enabled")
 
 RECORD = """#!/bin/sh
 echo "$1 $(cut -d' ' -f19,41 /proc/$$/stat)" >>/run/calls
@@ -121,10 +125,16 @@ def test_daemon_restarts_within_its_lease_on_a_busy_node(
     fence = Fence(tmp_path)
     cluster = new_pair(new_cluster, fence, sched_rr=sched_rr)
     node = cluster[1]
-    pinned = ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0)))]
-    node.wrap = lambda command: [*pinned, *with_nice(nice_of_unit() if has_unit else 0), *command]
+    node.wrap = lambda command: [*PINNED, *with_nice(nice_of_unit() if has_unit else 0), *command]
     start(cluster)
-    loops = [node.popen([*pinned, *with_nice(0), *BUSY_LOOP]) for _ in range(loop_count)]
+    restart_beside(cluster, fence, [[*PINNED, *with_nice(0)]] * loop_count)
+    stop_and_check_priority(node)
+
+
+def restart_beside(cluster: Cluster, fence: Fence, prefixes: list[list[str]]) -> None:
+    """Restart the active node's daemon beside one busy loop for each prefix, and expect no interruption."""
+    node = cluster[1]
+    loops = [node.popen([*prefix, *BUSY_LOOP]) for prefix in prefixes]
     assert all(loop.stdout is not None and loop.stdout.readline() for loop in loops)
     began, mark = time.monotonic(), node.log.mark()
     node.signal(signal.SIGRTMIN)
@@ -137,9 +147,81 @@ def test_daemon_restarts_within_its_lease_on_a_busy_node(
     wait_for_calls(node, "check", 5)
     assert not fence.off
     assert [calls(one).count("run") for one in cluster.nodes.values()] == [1, 0], node.log.text(mark)
+
+
+def stop_and_check_priority(node: Node) -> None:
     assert node.stop() == 0
     assert {"stop", "stopped"} <= {*calls(node)}
     assert_normal_priority(node)
+
+
+def autogroup(pid: int | str) -> list[str]:
+    """Return the name and the nice value of a process's autogroup."""
+    return Path(f"/proc/{pid}/autogroup").read_text().split()[::2]
+
+
+@pytest.mark.alone
+@pytest.mark.needs("priority", "other users")
+@pytest.mark.skipif(not AUTOGROUP.exists() or AUTOGROUP.read_text() != "1\n", reason="needs autogroup")
+def test_daemon_restarts_within_its_lease_beside_busy_sessions(
+    new_cluster: NewCluster, tmp_path: Path, with_nice: Callable[[int], list[str]]
+) -> None:
+    """systemd starts each unit in a session of its own."""
+    fence = Fence(tmp_path)
+    cluster = new_pair(new_cluster, fence)
+    node = cluster[1]
+    node.wrap = lambda command: [*PINNED, "setsid", *with_nice(nice_of_unit()), *command]
+    start(cluster)
+    restart_beside(cluster, fence, [[*PINNED, "setsid", *with_nice(0)]] * BUSY_UNITS)
+    service = (node.run_dir / "pid").read_text().strip()
+    assert [autogroup(pid)[1] for pid in (node.pid, service)] == ["0", "0"]
+    assert autogroup(node.pid)[0] != autogroup(service)[0]
+    stop_and_check_priority(node)
+
+
+@pytest.fixture
+def cpu_cgroup() -> Iterator[Path]:
+    """Return a new cgroup whose children have the cpu controller."""
+    lines = [line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()]
+    own = {name: cgroup for _, names, cgroup in lines for name in names.split(",")}
+    parent = Path(f"/sys/fs/cgroup/cpu{own['cpu']}" if "cpu" in own else f"/sys/fs/cgroup{own['']}")
+    if not os.access(parent, os.W_OK):
+        pytest.skip("needs writable cgroups")
+    if "cpu" not in own and "cpu" not in (parent / "cgroup.subtree_control").read_text().split():
+        pytest.skip("needs the cpu controller")
+    group = parent / f"busy-{uuid.uuid4()}"
+    group.mkdir()
+    if "cpu" not in own:
+        (group / "cgroup.subtree_control").write_text("+cpu")
+    yield group
+    for directory, _, _ in os.walk(group, topdown=False):
+        members = Path(directory, "cgroup.procs")
+        wait_until(lambda members=members: not members.read_text(), TIMEOUT, f"{directory} is empty")
+        os.rmdir(directory)
+
+
+@pytest.mark.alone
+@pytest.mark.needs("priority", "other users")
+def test_daemon_restarts_within_its_lease_beside_busy_cgroups(
+    cpu_cgroup: Path, new_cluster: NewCluster, tmp_path: Path, with_nice: Callable[[int], list[str]]
+) -> None:
+    def in_unit(unit: str) -> list[str]:
+        (cpu_cgroup / unit).mkdir(exist_ok=True)
+        enter = 'echo 0 >"$0/cgroup.procs" && exec "$@"'
+        return [*PINNED, "sh", "-c", enter, str(cpu_cgroup / unit), "env", f"AISEXEC_UNIT={unit}"]
+
+    def weights() -> set[str]:
+        files = *cpu_cgroup.glob("*/cpu.weight"), *cpu_cgroup.glob("*/cpu.shares")
+        return {file.read_text() for file in files}
+
+    fence = Fence(tmp_path)
+    cluster = new_pair(new_cluster, fence)
+    node = cluster[1]
+    node.wrap = lambda command: [*in_unit("daemon.service"), *with_nice(nice_of_unit()), *command]
+    start(cluster)
+    restart_beside(cluster, fence, [[*in_unit(f"{n}.service"), *with_nice(0)] for n in range(BUSY_UNITS)])
+    assert weights() in ({"100\n"}, {"1024\n"})
+    stop_and_check_priority(node)
 
 
 @pytest.mark.needs("priority")
