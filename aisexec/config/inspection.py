@@ -13,12 +13,14 @@ from functools import cache, partial
 from typing import Final
 
 from aisexec.config.block_devices import drbd_beneath, identify
+from aisexec.config.containers import read_claims, restart_policy
 from aisexec.config.drbd import lost_commits_risk
 from aisexec.config.file_systems import probe_file_system
 from aisexec.config.fstab import FSTAB, Fstab
 from aisexec.config.hazards import find_hazards
 from aisexec.config.machine import Machine, this_machine, unit_problem
 from aisexec.config.required_disks import RequiredDisks
+from aisexec.config.types.container_claims import claims_of
 from aisexec.config.types.disks import Source
 from aisexec.config.types.prerequisites import Need, Prerequisite, Unmet, key_of_finding
 from aisexec.config.unit_inspection import UnitInspection, is_systemd_running
@@ -80,6 +82,8 @@ class Inspection:
                 yield from self._check_own_unit(wanted)
             case Need.NO_FSTAB_LINE if machine.fstab is not None:
                 yield from self._check_fstab(machine.fstab, wanted)
+            case Need.NO_RESTART_POLICY if machine.is_searched:
+                yield from self._check_restart_policy(*wanted.words)
             case _:
                 yield from find_hazards(wanted, machine, is_periodic=self._is_periodic)
 
@@ -106,6 +110,16 @@ class Inspection:
         else:
             remedy = f"{unmet.remedy}, unless this is a second instance with its own ports and files"
             yield Unmet(problem, remedy, is_guess=True)
+
+    def _check_restart_policy(self, unit: str, directory: str = "/", *command: str) -> Iterator[Unmet]:
+        if unit:
+            policy = self._machine.restart_policy(full_name(unit))
+        else:
+            policy = restart_policy(claims_of(command, directory, {}))
+        if policy:
+            problem = f"with {policy}, the engine starts the container {_ON_ANY_NODE}"
+            remedy = 'set the policy to "no" and give the step a `check`, so that it never runs twice'
+            yield Unmet(f"{problem}, until the daemon stops it", remedy, is_guess=True)
 
     def _describe_enabled(self, unit: str, in_full: str) -> Unmet:
         # `systemctl disable` does not remove the links that systemd generates from fstab.
@@ -196,6 +210,7 @@ def with_units(machine: Machine, units: UnitInspection) -> Machine:
         required_disks=cache(disks.of_unit),
         source_of_mount=cache(disks.source_of),
         unstopped_container=lambda unit: units.definition(unit).unstopped_container,
+        restart_policy=lambda unit: restart_policy(read_claims(units.definition(unit).shown)),
         show_units_soon=units.prefetch,
         unit_problem=partial(unit_problem, directories=units.directories),
         unit_text=units.directories.text,

@@ -213,6 +213,8 @@ class Machine:
     """As `RequiredDisks.of_unit`, or nothing if not searched."""
     unstopped_container: Callable[[str], Start | None] = lambda unit: None
     """Returns the container that a systemd unit starts and never stops, or None if none or not searched."""
+    restart_policy: Callable[[str], str] = lambda unit: ""
+    """Describes the restart policy of a systemd unit's containers, or returns "" if none can be read."""
     source_of_mount: Callable[[str], Source] = lambda unit: Source("", "", "", "")
     """Returns what a mount unit mounts. The fields are empty if that is unknown."""
     probe_file_system: Callable[[str], FileSystem] = lambda device: FileSystem()

@@ -142,6 +142,7 @@ class LocalMachine:
         }
         self.inspector: tuple[str, ...] = tuple(launch("inspection", package="aisexec.config"))
         self.disk_inspector: tuple[str, ...] = tuple(launch("disk_inspection", package="aisexec.config"))
+        self.container_sweeper: tuple[str, ...] = tuple(launch("stray_containers", package="aisexec.config"))
         self.is_restarting = self.has_new_disk = self.is_first_start = self.has_earlier_guard = False
         self.handed_over = ""
         self.other_keys: Container[str] = ()

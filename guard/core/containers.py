@@ -39,9 +39,10 @@ _MAY_DETACH: Final = re.compile(r"(?:^| )(?:--detach|-[a-zA-Z]*d|\$)|(?<![&>])&(
 
 _STOPS: Final = ("ExecStop", "ExecStopPost")
 _REQUIRES: Final = ("Requires", "Requisite", "BindsTo")
+_FOLLOWS: Final = ("Wants", "After")
 _TIMES: Final = tuple(f"{edge}TimestampMonotonic" for edge in ("InactiveExit", "ActiveExit", "InactiveEnter"))
 """The microseconds at which a unit's start began, its stop began, and its stop ended."""
-CONTAINER_PROPERTIES: Final = ("ExecStart", *_STOPS, *_REQUIRES, "TimeoutStopUSec", *_TIMES)
+CONTAINER_PROPERTIES: Final = ("ExecStart", *_STOPS, *_REQUIRES, *_FOLLOWS, "TimeoutStopUSec", *_TIMES)
 """The properties of a unit that this module reads. Each command is one line of its property's value."""
 _COMMAND: Final = re.compile(r"\{ path=(.*?) ; argv\[\]=\S*(.*?) ; ignore_errors=")
 _TIMER_LEAD: Final = 1.0
@@ -74,7 +75,7 @@ class Start(NamedTuple):
 
 def starts_in(command: Sequence[str]) -> Iterator[Start]:
     """Yield the starts of containers in a command, including those in a shell's script."""
-    for words in _client_calls(command):
+    for _, words in client_calls(command):
         verb = next((word for word in words if word in (*_START_VERBS, *_OTHER_VERBS)), "")
         if verb in _START_VERBS:
             place = words.index(verb)
@@ -83,14 +84,23 @@ def starts_in(command: Sequence[str]) -> Iterator[Start]:
 
 def stops_container(properties: Mapping[str, str]) -> bool:
     """Return True if a unit has a container that only the unit's stop commands can end."""
-    stops = _commands(properties, *_STOPS)
-    starts = [start for command in _commands(properties, "ExecStart") for start in starts_in(command)]
+    return _has_engine(properties, _REQUIRES)
+
+
+def may_stop_container(properties: Mapping[str, str]) -> bool:
+    """Return True if a unit's stop commands may end a container. A mere proxy also follows the engine."""
+    return _has_engine(properties, (*_REQUIRES, *_FOLLOWS))
+
+
+def _has_engine(properties: Mapping[str, str], relations: Sequence[str]) -> bool:
+    stops = commands_of(properties, *_STOPS)
+    starts = [start for command in commands_of(properties, "ExecStart") for start in starts_in(command)]
     if not stops:
         return False
     if starts:
         return not all(start.stays_in_cgroup for start in starts)
-    required = " ".join(properties.get(name, "") for name in _REQUIRES).split()
-    return any(map(_client_calls, stops)) or not ENGINE_UNITS.isdisjoint(required)
+    related = " ".join(properties.get(name, "") for name in relations).split()
+    return any(map(client_calls, stops)) or not ENGINE_UNITS.isdisjoint(related)
 
 
 def has_interrupted_stop(properties: Mapping[str, str]) -> bool:
@@ -110,9 +120,9 @@ def has_interrupted_stop(properties: Mapping[str, str]) -> bool:
 
 def unstopped_container(properties: Mapping[str, str]) -> Start | None:
     """Return the start of a container that outlives its unit, because the unit has no stop command."""
-    if _commands(properties, *_STOPS):
+    if commands_of(properties, *_STOPS):
         return None
-    for command in _commands(properties, "ExecStart"):
+    for command in commands_of(properties, "ExecStart"):
         # systemd waits for the commands of such a unit, and an attached `run` waits for its container's exit.
         is_awaited = properties.get("Type") == "oneshot" and not _MAY_DETACH.search(" ".join(command))
         for start in starts_in(command):
@@ -121,19 +131,20 @@ def unstopped_container(properties: Mapping[str, str]) -> Start | None:
     return None
 
 
-def _commands(properties: Mapping[str, str], *names: str) -> list[list[str]]:
+def commands_of(properties: Mapping[str, str], *names: str) -> list[list[str]]:
     """Return a unit's commands. systemctl does not quote, so an argument with spaces becomes several."""
     found = (match for name in names for match in _COMMAND.finditer(properties.get(name, "")))
     return [[match[1], *match[2].split()] for match in found]
 
 
-def _client_calls(command: Sequence[str]) -> list[list[str]]:
-    words = _unwrapped(command)
+def client_calls(command: Sequence[str]) -> list[tuple[int, list[str]]]:
+    """Return the calls of an engine's client in a command, each after its place in `unwrapped`."""
+    words = unwrapped(command)
     places = (place for place, word in enumerate(words) if basename(word) in CLIENTS)
-    return [list(takewhile(lambda word: word not in _SEPARATORS, words[place:])) for place in places]
+    return [(place, list(takewhile(lambda word: word not in _SEPARATORS, words[place:]))) for place in places]
 
 
-def _unwrapped(command: Sequence[str]) -> Sequence[str]:
+def unwrapped(command: Sequence[str]) -> Sequence[str]:
     """Return the words among which a client may be, including those of a shell's script."""
     if basename(command[0]) not in _WRAPPERS:
         return command if basename(command[0]) in CLIENTS else ()

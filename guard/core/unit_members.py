@@ -13,7 +13,12 @@ from collections.abc import Collection, Generator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 
-from aisexec_guard.core.containers import CONTAINER_PROPERTIES, has_interrupted_stop, stops_container
+from aisexec_guard.core.containers import (
+    CONTAINER_PROPERTIES,
+    has_interrupted_stop,
+    may_stop_container,
+    stops_container,
+)
 from aisexec_guard.core.unit_names import cgroup_of, full_name
 
 TRIGGER_TYPES: Final = (".socket", ".timer", ".path")
@@ -23,6 +28,7 @@ STOPPED_STATES: Final = ("inactive", "failed")
 KIND_PROPERTIES: Final = f"LoadState,Type,RemainAfterExit,TriggeredBy,{','.join(CONTAINER_PROPERTIES)}"
 """The properties that `is_awaited` needs."""
 _HAS_CONTAINER: Final = "HasContainer"
+_MAY_HAVE_CONTAINER: Final = "MayHaveContainer"
 _MAY_STILL_RUN: Final = "ContainerMayRun"
 """The properties that `abridge` puts in the place of a unit's commands and dependencies."""
 SHOW: Final = (
@@ -107,6 +113,8 @@ def abridge(output: str) -> str:
         kept = {name: value for name, value in properties.items() if name not in CONTAINER_PROPERTIES}
         if has_container(properties):
             kept[_HAS_CONTAINER] = "yes"
+        elif _may_have_container(properties):
+            kept[_MAY_HAVE_CONTAINER] = "yes"
         if _may_still_run(properties):
             kept[_MAY_STILL_RUN] = "yes"
         blocks.append("\n".join(f"{name}={value}" for name, value in kept.items()))
@@ -116,6 +124,11 @@ def abridge(output: str) -> str:
 def has_container(properties: Properties) -> bool:
     """Return True if a unit has a container outside its cgroup, which its stop commands end."""
     return _HAS_CONTAINER in properties or stops_container(properties)
+
+
+def _may_have_container(properties: Properties) -> bool:
+    """Return True if a unit needs its stop commands, but without `has_container` is killed if they hang."""
+    return _HAS_CONTAINER in properties or _MAY_HAVE_CONTAINER in properties or may_stop_container(properties)
 
 
 def has_other_members(unit: str, properties: Properties) -> bool:
@@ -216,7 +229,7 @@ def _triggers_of(properties: Properties) -> list[str]:
 
 def _needs_stop(unit: str, properties: Properties) -> bool:
     is_other_type = not full_name(unit).endswith((".service", *TRIGGER_TYPES))
-    return is_other_type or properties.get("RemainAfterExit") == "yes" or has_container(properties)
+    return is_other_type or properties.get("RemainAfterExit") == "yes" or _may_have_container(properties)
 
 
 def _may_still_run(properties: Properties) -> bool:

@@ -7,22 +7,12 @@ import pytest
 
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for, released_package
+from tests.drop_in.docker import prepare_engine, start_cluster
 from tests.drop_in.year.recipe import apply
 from tests.drop_in.year.servers import TIMEOUT, Servers
-from tests.harness.reader import init_cluster
 from tests.harness.released import PREVIOUS
 from tests.harness.shared.drop_in.shared_disk import see
 from tests.harness.wait import wait_until
-
-ENGINE = {"storage-driver": "vfs", "bridge": "none", "iptables": False, "ip-forward": False, "ip-masq": False}
-IMAGE = """
-systemctl enable docker
-systemctl restart docker
-mkdir -p /root/image/bin
-cp /bin/busybox /root/image/bin
-tar -C /root/image -c . | docker import - shop
-docker run --rm --network none shop /bin/busybox true
-"""
 
 # The container ignores SIGTERM as process 1, so its stop takes the whole 3 s.
 UNIT = """\
@@ -47,19 +37,13 @@ def container_id(machine):
 
 
 def prepare(machine, unit):
-    machine.path("/etc/docker").mkdir(exist_ok=True)
-    machine.path("/etc/docker/daemon.json").write_text(json.dumps(ENGINE))
-    machine.run(IMAGE, TIMEOUT)
+    prepare_engine(machine)
     machine.path("/etc/systemd/system/shop.service").write_text(unit)
 
 
 def start_service(servers):
-    alpha = servers["alpha"]
-    init_cluster(servers.machines)
-    for machine in servers.machines.values():
-        machine.run("systemctl daemon-reload; systemctl enable --now corosync")
-    see(alpha, "aisctl status")
-    apply(alpha, "amf.conf", SERVICE)
+    start_cluster(servers)
+    apply(servers["alpha"], "amf.conf", SERVICE)
     wait_until(lambda: running(servers) == ["alpha"], TIMEOUT, "the container runs on alpha")
 
 

@@ -1,5 +1,7 @@
 """A takeover waits for the stop of a container's systemd unit, and for that unit only."""
 
+from math import inf
+
 import pytest
 
 from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE
@@ -92,3 +94,26 @@ def test_stop_that_outlasts_its_timeout_is_not_killed_and_holds_the_takeover(
     assert cluster.wait(lambda: "gamma" in cluster.running("shop", "unit"), 120)
     assert (unit.kills, unit.state) == (0, "inactive")
     assert cluster.now >= begin + stop_time
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+def test_unit_that_only_follows_the_engine_gets_its_stop_command_and_is_killed_at_its_timeout(hangs):
+    cluster = Failover(SERVICES)
+    for node in cluster.nodes.values():
+        unit = node.guard.kernel.systemd.unit("shop")
+        unit.stop_command, unit.after = "/opt/shop/down", ("docker.service",)
+        unit.stop_time = inf if hangs else STOP_TIMEOUT - 2
+    cluster.start().pass_time(2)
+    assert extra_wait_for_shop(cluster) == pytest.approx(STOP_TIMEOUT, abs=0.2)
+    assert cluster.node("beta").guard.kernel.systemd.unit("shop").main is None
+    assert kills(cluster, "shop") == hangs
+
+
+def test_move_kills_a_hung_unit_that_only_follows_the_engine():
+    cluster = Failover(SERVICES)
+    unit = cluster.node("beta").guard.kernel.systemd.unit("shop")
+    unit.stop_command, unit.after, unit.stop_time = "/opt/shop/down", ("docker.service",), inf
+    cluster.start().pass_time(2)
+    assert cluster.order(Operation.SI_SWAP, "shop", "gamma") == "OK"
+    assert cluster.wait(lambda: "gamma" in cluster.running("shop", "unit"), STOP_TIMEOUT + 2)
+    assert unit.kills == 1

@@ -43,6 +43,8 @@ class Need(StrEnum):
     DISABLED_UNIT = "disabled unit"
     NO_OWN_UNIT = "no own unit"
     NO_FSTAB_LINE = "no fstab line"
+    NO_RESTART_POLICY = "no restart policy"
+    """The engine does not start a step's container at boot. The words are its unit, or "" and its command."""
     # The absence of hazards; see hazards.py.
     NO_HIDDEN_DISK = "no hidden disk"
     """A unit requires no exclusive disk besides `disks`. The second word is set if it has several copies."""
@@ -270,6 +272,9 @@ def _for_boot(unit: Unit, *, moves: bool) -> Listed:
         elif step.kind is Kind.PROGRAM:
             # Only an installed program has a unit, so a start check need not look at the service's disks.
             yield Origin(step), Prerequisite(Need.NO_OWN_UNIT, step.instantiate, follows_program=True)
+        if moves and not step.standby and (step.systemd_unit or step.kind is Kind.PROGRAM):
+            words = (step.systemd_unit,) if step.systemd_unit else ("", step.directory, *step.instantiate)
+            yield Origin(step), Prerequisite(Need.NO_RESTART_POLICY, words, is_guess=True)
         mount = (mount_unit_of(replace(step, standby=False) if step.standby else step), *source_of(step))
         if any(mount):
             is_harmful = moves and may_be_disk(step)

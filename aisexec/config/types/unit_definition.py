@@ -30,7 +30,7 @@ _CREATES_IN: Final = {
 _PROPERTIES: Final = (
     "Names", "LoadState", "ActiveState", "NeedDaemonReload", "User", "Group", "DynamicUser",
     "WorkingDirectory", "EnvironmentFiles", "ExecStart", *_PREPARATIONS, *_WANTS, *_STARTED_BY, *_OWN_FILES,
-    *_CREATES_IN, *_MOUNTS_FOR, "ExecStop", "ExecStopPost", "Type",
+    *_CREATES_IN, *_MOUNTS_FOR, "ExecStop", "ExecStopPost", "Type", "Environment",
 )  # fmt: skip
 
 SHOW_DEFINITION: Final = ("systemctl", "show", f"--property={','.join(_PROPERTIES)}", "--")
@@ -45,6 +45,7 @@ class UnitDefinition:
     """A unit as systemd has loaded it, with its drop-ins applied and its specifiers expanded."""
 
     def __init__(self, shown: str) -> None:
+        self.shown = shown
         self._values: dict[str, list[str]] = {}
         for name, value in _LINE.findall(shown):
             self._values.setdefault(name, []).append(value)

@@ -153,6 +153,10 @@ class Machine(Protocol):
         """The command that names the disks which a start would mount. It is empty if there are none."""
 
     @property
+    def container_sweeper(self) -> tuple[str, ...]:
+        """The command that finds or stops the containers of an inactive systemd unit."""
+
+    @property
     def clock_offset(self) -> float | None:
         """The seconds that the daemon's time namespace adds to the monotonic clock, or None if unknown."""
 
@@ -267,6 +271,7 @@ class NoMachine:
         self.agent_environment: Mapping[str, str] = {}
         self.inspector: tuple[str, ...] = ()
         self.disk_inspector: tuple[str, ...] = ()
+        self.container_sweeper: tuple[str, ...] = ()
         self.is_restarting = self.has_new_disk = self.is_first_start = self.has_earlier_guard = False
         self.handed_over = ""
         self.other_keys: Container[str] = ()

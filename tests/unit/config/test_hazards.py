@@ -182,6 +182,17 @@ def test_container_needs_a_stop_command(node, command, stop):
     assert node.hazards(f"run = {command}\nstop = 60s")
 
 
+def test_restart_policy_of_a_service_that_moves_gets_a_warning(node):
+    def warnings(lines):
+        step = "run = docker run --restart always --name a x\nstop = docker rm --force a"
+        return [one for one in node.read(services(step + lines))[0].warnings if "--restart" in one.what]
+
+    (warning,) = warnings("")
+    assert not warning.hazard
+    assert not warning.is_objection
+    assert warnings("\ncopies = all") == warnings("\nnodes = 192.0.2.1") == []
+
+
 def test_service_on_several_nodes_needs_a_quorum_provider(node):
     node.rest = addresses_list(2)
     (problem,) = node.hazards("run = app")

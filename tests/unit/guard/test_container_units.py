@@ -43,6 +43,8 @@ AWAITED = {
     "second stop": shown("/opt/up", ["/usr/bin/nerdctl stop web", "/bin/true"]),
     "shell with empty line": shown("/opt/up", ["/bin/sh -c sync\n\ndocker stop web"]),
     "scripts": shown("/opt/up", ["/opt/down"], requires="docker.service"),
+    "scripts that want the engine": shown("/opt/up", ["/opt/down"]) + "\nWants=docker.service",
+    "scripts after the engine": shown("/opt/up", ["/opt/down"]) + "\nAfter=a.mount docker.service",
     "stop script": shown(DOCKER_RUN, ["/opt/down"]),
     "only after the stop": shown(DOCKER_RUN, after_stop=["/usr/bin/docker rm -f web"]),
     "long": shown(f"{DOCKER_RUN} {'x' * OUTPUT_MAX}", ["/usr/bin/docker stop web"]),
@@ -52,6 +54,7 @@ KILLED = {
     "split without a stop": shown("/usr/bin/podman run --cgroups split nginx"),
     "nginx": shown("/usr/sbin/nginx", ["/sbin/start-stop-daemon --stop"]),
     "user of the engine": shown("/usr/bin/traefik", requires="docker.service"),
+    "proxy after the engine": shown("/usr/bin/traefik") + "\nAfter=docker.service",
     "follower of a log": shown("/usr/bin/docker logs -f run"),
     "file with the name": shown("/opt/up", ["/bin/rm -f /run/docker /run/a"]),
     "long": shown(f"/usr/bin/java -cp {'x' * OUTPUT_MAX}", ["/bin/sh -c a\n\nb"], requires="a.mount " * 999),
@@ -110,6 +113,11 @@ def test_units_of_any_type_are_found_to_have_a_container():
     oneshot = AWAITED["compose"].replace("Type=simple", "Type=oneshot")
     output = abridge(f"{AWAITED['docker']}\n\n{oneshot}\n\n{KILLED['nginx']}")
     assert parse_containers(["web", "stack", "nginx"], output) == {"web", "stack"}
+
+
+def test_unit_that_only_follows_the_engine_may_be_killed():
+    output = AWAITED["scripts after the engine"]
+    assert parse_containers(["web"], output) == parse_containers(["web"], abridge(output)) == set()
 
 
 def test_guard_abridges_the_queries_of_both_the_guard_and_the_daemon():

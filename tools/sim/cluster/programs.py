@@ -21,6 +21,7 @@ from aisexec_tools.sim.cluster.components import Components
 from aisexec_tools.sim.cluster.history import Incarnation
 from aisexec_tools.sim.cluster.machine import SimulatedMachine
 from aisexec_tools.sim.guard.bystanders import disturb
+from aisexec_tools.sim.guard.containers import CONTAINER_SWEEPER
 from aisexec_tools.sim.guard.driver import GUARD_PROGRAM, START_TIME, GuardDriver
 from aisexec_tools.sim.guard.kernel import FakeKernel
 from aisexec_tools.sim.guard.machine import service_of
@@ -186,6 +187,7 @@ class SimulatedPrograms(GuardRequests):
     def on_executive_started(self) -> None:
         """Re-adopt the guard if it is busy, and otherwise start a new one."""
         machine = self._node.machine
+        machine.container_sweeper = (CONTAINER_SWEEPER,)
         steps = (step for unit in self._node.options.amf.units for step in unit.components)
         if any(step.systemd_unit == software.REQUIRING_UNIT for step in steps):
             machine.disk_inspector = self.software.install_requiring_unit()

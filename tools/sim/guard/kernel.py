@@ -9,6 +9,7 @@ from aisexec_guard.core import effects
 from aisexec_guard.core.events import CgroupSeen, Emptied, Event, Executed, Exited, Observed, ProcessesSeen
 from aisexec_guard.core.unit_names import unit_stopped_by
 from aisexec_guard.protocol import UNKNOWN_STATUS, UNMOUNTER, Ended, Unwatch, Watched, WatchLink, WatchUnit
+from aisexec_tools.sim.guard.containers import CONTAINER_SWEEPER, Containers
 from aisexec_tools.sim.guard.disks import DISK_INSPECTOR, Disks
 from aisexec_tools.sim.guard.machine import Clock, Machine, Thing
 from aisexec_tools.sim.guard.mounts import Mounts
@@ -33,11 +34,13 @@ class FakeKernel(Machine):
         self.network = Network(self, self._post, self._owner_of)
         self.mounts = Mounts(self, self._post, self._owner_of)
         self.disks = Disks(self.systemd, self.mounts)
+        self.containers = Containers(self.systemd)
         self.programs: dict[str, Program] = {
             "systemctl": self.systemd.systemctl,
             "mount": self.mounts.mount_command,
             UNMOUNTER: self.mounts.unmounter,
             DISK_INSPECTOR: self.disks.inspector,
+            CONTAINER_SWEEPER: self.containers.sweeper,
         }
         """The installed programs, by the first word of a command."""
         self.find_program: Callable[[Process], Program | None] = self.installed_program

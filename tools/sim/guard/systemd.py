@@ -48,6 +48,8 @@ class Unit(Thing):
     """False for a unit such as nfs-server, which only its ExecStop stops."""
     stop_command = ""
     """ExecStop=, of which nothing but `systemctl show` knows."""
+    after: tuple[str, ...] = ()
+    """After=, of which nothing but `systemctl show` knows."""
     restarts = False
     """True for Restart=always."""
     parts: tuple[str, ...] = ()
@@ -233,6 +235,8 @@ class Systemd:
             "SubState": "start" if unit.job == "start" else "other",
             "Result": "exit-code" if unit.state == "failed" else unit.result,
             "StateChangeTimestampMonotonic": str(round(1e6 * unit.began_at)),
+            "InvocationID": str(unit.began_at),
+            "After": " ".join(unit.after),
             "NotifyAccess": "none" if unit.extends_for is None else "main",
             "TimeoutStartUSec": unit.start_timeout,
             "TimeoutStopUSec": unit.stop_timeout,

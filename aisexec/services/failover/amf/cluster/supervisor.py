@@ -191,6 +191,7 @@ class Supervisor:
         is_barred = self._unfencing.is_pending or self.maintenance.is_stored_as_on
         host.is_supervising = host.mode is Mode.HOLD and not is_barred
         host.stored_maintenance = self.maintenance.stored_groups
+        host.is_maintenance_stored = self.maintenance.is_stored_as_on
         self._due_units += self._update_disks()
         return (host.mode, host.is_supervising, host.keeps_removed) != before
 

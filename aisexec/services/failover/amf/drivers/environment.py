@@ -53,6 +53,8 @@ class Host:
     """
     stored_maintenance: frozenset[str] = frozenset()
     """The names of the groups that the state file puts in maintenance. A new daemon's table lacks them."""
+    is_maintenance_stored: bool = False
+    """The same for this node."""
     terminating: frozenset[str] = frozenset()
     """The names of the SA-aware units that give up their roles, because the daemon is about to restart."""
     keeps_removed: bool = False
@@ -72,6 +74,8 @@ class Host:
     """For a systemd unit with other members, those that its last probe has found running."""
     containers: set[str] = field(default_factory=set)
     """The results of `parse_containers`. A kill of such a unit would end its stop, but not its container."""
+    container_troubles: dict[str, str] = field(default_factory=dict)
+    """For such a unit that is inactive, why its containers run or may run (see runner/container_watch.py)."""
     guard_stop_failure: str | None = None
     """Why the guard cannot stop all services, while it keeps trying. The text names the components."""
     unstopped_steps: frozenset[str] = frozenset()

@@ -38,6 +38,7 @@ from aisexec.services.failover.amf.names import service_of
 from aisexec.services.failover.amf.replica.role import PROMOTED_SUFFIX
 from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
+from aisexec.services.failover.amf.runner.container_watch import ContainerWatch
 from aisexec.services.failover.amf.runner.inventory import Input, Inventory, UnitRecords
 from aisexec.services.failover.amf.runner.leader_watch import LeaderWatch
 from aisexec.services.failover.amf.runner.maintenance_end import MaintenanceEnd
@@ -104,6 +105,9 @@ class LocalUnits:
         self.sweeper = Sweeper(self.host, self._prober, self.neighbours, self._recorder.on_copy_unmounted)
         self.unmanaged_disks = UnmanagedDisks(self.host, self._prober, self.neighbours)
         self.neighbours.release_disks = self.unmanaged_disks.release
+        self._containers = ContainerWatch(self.host, self._prober, self.neighbours, self.reconcile)
+        self.neighbours.look_for_containers = self._containers.before_start
+        self.neighbours.awaits_containers = self._containers.delays_start
         self._maintenance_end = MaintenanceEnd(self.host, self.sweeper.look_up_all, self.reconcile_all)
         self.neighbours.has_maintenance_just_ended = self._maintenance_end.is_recent
         self.runners: dict[int, UnitRunner] = {}
@@ -326,6 +330,7 @@ class LocalUnits:
         if self.inventory.orphans and any(runner.unit.replica for runner in self._removed_runners):
             self._reconcile_removed()  # another node may have reported that the primary has stopped
         self._maintenance_end.update()
+        self._containers.update()
         self.sweeper.sweep()
         while changed := self.inventory.take_changed():
             for unit in changed:

@@ -103,7 +103,7 @@ class Prober:
 
         timeout = (component.check and component.check.duration) or PROBE_TIMEOUT
         probe = agent.action_command(component, ocf.Action("monitor", timeout))
-        self._run(on_result, component.name, probe, timeout)
+        self.run(on_result, component.name, probe, timeout)
 
     def probe_units(self, components: Sequence[Component], done: Callable[[list[Finding]], None]) -> None:
         """Ask systemd about several units with one command, and then about the other members of each."""
@@ -127,7 +127,7 @@ class Prober:
             if had_members or not self._members.keys().isdisjoint(units):
                 self._on_members_probed()
 
-        self._run(on_states, "systemd", Command((*SHOW_ACTIVE_STATE, *units), {}), PROBE_TIMEOUT)
+        self.run(on_states, "systemd", Command((*SHOW_ACTIVE_STATE, *units), {}), PROBE_TIMEOUT)
 
     def _probe_in_turn(
         self,
@@ -167,7 +167,7 @@ class Prober:
             done()
 
         if names:
-            self._run(on_result, "systemd", Command((*SHOW_MOUNT, *names), {}), PROBE_TIMEOUT)
+            self.run(on_result, "systemd", Command((*SHOW_MOUNT, *names), {}), PROBE_TIMEOUT)
         else:
             done()
 
@@ -182,7 +182,7 @@ class Prober:
 
         found = find_members(unit, spared, outputs)
         if isinstance(found, Query):
-            self._run(on_result, "systemd", Command(found.argv, {}), PROBE_TIMEOUT)
+            self.run(on_result, "systemd", Command(found.argv, {}), PROBE_TIMEOUT)
         elif active := [member.name for member in found if not member.is_stopped]:
             self._host.active_members[unit] = active
             self._members[unit] = [member.name for member in found]
@@ -206,18 +206,18 @@ class Prober:
         elif command_timeout(component):
             command = agent.stop_command(component)
             timeout = command_timeout(component)
-        self._run(done, component.name, command, timeout)
+        self.run(done, component.name, command, timeout)
 
     def unmount(
         self, component: Component, mounts: Sequence[MountEntry], done: Callable[[Ran], None]
     ) -> None:
         """Unmount the step's directory if it leads to one of `mounts`."""
         argv = (UNMOUNTER, source_of(component).directory, *(entry.reference for entry in mounts))
-        self._run(done, component.name, Command(argv, {}), component.times.terminate or ocf.STOP_TIMEOUT)
+        self.run(done, component.name, Command(argv, {}), component.times.terminate or ocf.STOP_TIMEOUT)
 
     def inspect(self, command: Command, done: Callable[[Ran], None]) -> None:
         """Run the disk inspector."""
-        self._run(done, "disks", command, PROBE_TIMEOUT)
+        self.run(done, "disks", command, PROBE_TIMEOUT)
 
     def log_found(self, component: Component) -> None:
         """Log that a stray is about to be stopped."""
@@ -240,7 +240,8 @@ class Prober:
         for number, timeout in self.unanswered.items():
             self._host.dispatcher.set_timeout(number, timeout)
 
-    def _run(self, done: Callable[[Ran], None], name: str, command: Command, timeout: float) -> None:
+    def run(self, done: Callable[[Ran], None], name: str, command: Command, timeout: float) -> None:
+        """Have the guard run a command. `done` is called exactly once, even if the guard dies."""
         command = command._replace(leased=False, ending=(), keeps=False, last=False)
 
         def on_answer(event: Any) -> None:

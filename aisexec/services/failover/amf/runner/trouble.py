@@ -72,6 +72,8 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         return TroubleReport(number, reason, cause=TroubleCause.RESTART_LOOP)
     if (warning := unit.checks.mounts.warning) is not None:
         return warning._replace(unit=number)
+    if reason := _stray_containers(unit):
+        return TroubleReport(number, reason)
     if reason := _unsupervised_parts(unit):
         return TroubleReport(number, reason, cause=TroubleCause.ONLY_GROUPS_UNITS)
     if reason := _stray_members(unit):
@@ -103,6 +105,16 @@ def _unsupervised_parts(unit: LocalUnit) -> str:
             names = abbreviate(parts)
             return f"{step.systemd_unit} only groups units that the cluster does not supervise: {names}"
     return ""
+
+
+def _stray_containers(unit: LocalUnit) -> str:
+    """Describe the containers that may run although their step does not, or return ""."""
+    host = unit.env.host
+    if not host.container_troubles:
+        return ""
+    stopped = (step.systemd_unit for step in unit.components if step.name not in unit.running)
+    watched = filter(host.containers.__contains__, stopped)
+    return next(filter(None, map(host.container_troubles.get, watched)), "")
 
 
 def _stray_members(unit: LocalUnit) -> str:

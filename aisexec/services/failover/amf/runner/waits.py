@@ -148,7 +148,8 @@ def may_start(unit: LocalUnit, step: Component) -> Wait | None:
     if unit.has_failed_without_leader and (leader := for_leader(unit)):
         return leader
     if step.name in unit.held:  # a restart in place takes nothing from another node, unless by a mount
-        if unit.records.configured[step.name].state is not State.STOPPED and (wait := for_stray(unit, step)):
+        is_stopped = unit.records.configured[step.name].state is State.STOPPED
+        if wait := (_for_containers(unit) if is_stopped else for_stray(unit, step)):
             return wait
         wait = _for_foreign_mount(unit, step) if may_be_disk(step) else None
         return wait or unit.neighbours.unmanaged_wait(unit, step)
@@ -206,6 +207,12 @@ def for_stray(unit: LocalUnit, step: Component) -> Wait | None:
         if is_in_the_way:
             reason = WaitReason.STUCK_STRAY if record.state is State.STUCK else WaitReason.UNCHECKED
             return Wait(reason, unit.env.host.context.nodeid, unit.group.label)
+    return _for_containers(unit)
+
+
+def _for_containers(unit: LocalUnit) -> Wait | None:
+    if unit.neighbours.awaits_containers(unit):
+        return Wait(WaitReason.UNCHECKED, unit.env.host.context.nodeid, unit.group.label)
     return None
 
 
