@@ -329,6 +329,12 @@ class DebianMachine:
         """Return true if process 1 has exited."""
         return self._unshare is None or self._unshare.poll() is not None
 
+    def shut_down(self, timeout: float = 3 * TIMEOUT) -> None:
+        """Let systemd stop all units, as in the first half of a reboot. `boot` is the second."""
+        self.call("systemctl reboot")
+        wait_until(self.has_halted, timeout, f"{self} shuts down", poll=0.1)
+        self.cut_power()
+
     def cut_power(self) -> None:
         """Kill all of the machine's processes at once."""
         if self._unshare is None:

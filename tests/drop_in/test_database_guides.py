@@ -94,13 +94,20 @@ def write_row(servers, count, address="192.0.2.10", user="shop"):
     return holder
 
 
-def check_move(servers, command):
-    """Write through the virtual IP of a replicated database, before and after `command` has moved it."""
+def check_move_and_reboot(servers, command):
+    """Write through the virtual IP of a replicated database, before and after `command` and a reboot."""
     old = write_row(servers, 1, "192.0.2.11", "postgres")
     (new,) = set(PAIR) - {old}
     servers[old].run(command.replace("NODE", new), TIMEOUT)
     wait_until(lambda: " 192.0.2.11/" in servers[new].host.ip("address"), TIMEOUT, f"{new} has the address")
     assert write_row(servers, 2, "192.0.2.11", "postgres") == new
+
+    servers.shut_down(new)
+    wait_until(lambda: " 192.0.2.11/" in servers[old].host.ip("address"), TIMEOUT, f"{old} has the address")
+    assert not servers.is_outlet_off(new)
+    servers.switch_on(new)
+    servers[new].run("systemctl start corosync", TIMEOUT)  # With PAF, no node rejoins at boot.
+    assert write_row(servers, 3, "192.0.2.11", "postgres") == old
     assert servers.fenced == []
 
 
@@ -151,7 +158,7 @@ def test_postgresql_with_a_replica(tmp_path, undo):
     append(servers["alpha"], f"{DATA}/pg_hba.conf", page.block("host replication,all"))
     page.run_block("tar -c", "alpha")
     apply(page, page.block("node_check disk").replace("VERSION", version(servers)["VERSION"]))
-    check_move(servers, "aisctl service move db NODE")
+    check_move_and_reboot(servers, "aisctl service move db NODE")
 
 
 def test_postgresql_with_paf(tmp_path, undo):
@@ -170,7 +177,7 @@ def test_postgresql_with_paf(tmp_path, undo):
     beta.run(f"sed -i s/application_name=alpha/application_name=beta/ {DATA}/postgresql.conf")
     page.type("systemctl disable corosync", BOTH)
     apply(page, page.block("service db {").replace("VERSION", version(servers)["VERSION"]))
-    check_move(servers, "aisctl service move db NODE")
+    check_move_and_reboot(servers, "aisctl service move db NODE")
 
 
 @pytest.mark.parametrize("release", ["12", "13"])
@@ -196,4 +203,4 @@ def test_patroni(tmp_path, undo, release):
     page.run_block("install -d", BOTH)
     apply(page, page.block("node_check public"))
     see(servers["beta"], f"{PATRONICTL} list", "Sync Standby")
-    check_move(servers, f"{PATRONICTL} switchover --candidate NODE --force")
+    check_move_and_reboot(servers, f"{PATRONICTL} switchover --candidate NODE --force")

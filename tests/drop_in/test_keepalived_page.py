@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from tests.drop_in import debian
-from tests.drop_in.web_site import wait_for_answer, web_site
+from tests.drop_in.web_site import reboot, wait_for_answer, web_site
 from tests.harness.reader import TIMEOUT, Page, init_cluster
 
 PAIR = ("alpha", "beta")
@@ -48,6 +48,9 @@ def test_client_is_answered_through_the_switch_a_failure_and_the_rollback(tmp_pa
         alpha.run("systemctl stop haproxy")
         wait_for_answer(site, "beta", port=PORT)
         alpha.run("systemctl start haproxy")
+        wait_for_answer(site, "alpha", port=PORT)
+
+        reboot(site, "alpha", "beta", PORT)
         wait_for_answer(site, "alpha", port=PORT)
 
         page.type_with("aisctl service stop", "alpha", {"stop": "stop web"})

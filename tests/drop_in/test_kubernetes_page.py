@@ -8,7 +8,7 @@ import re
 
 import pytest
 
-from tests.drop_in.web_site import wait_for_answer, web_site
+from tests.drop_in.web_site import reboot, wait_for_answer, web_site
 from tests.harness.reader import Page, init_cluster
 
 PAIR = ("alpha", "beta")
@@ -32,9 +32,14 @@ def test_both_gateways_accept_kubeadms_files_before_and_after_a_move(tmp_path):
         ca, certificate, key = re.findall(r"File: (\S+)", kubeadm)
         endpoint = re.search(r'endpoints: \["(.+)"\]', kubeadm)[1]
         curl = f"curl --fail --retry 6 --retry-connrefused --cacert {ca} --cert {certificate} --key {key}"
-        for active in PAIR:
-            if active != "alpha":
-                alpha.run(f"aisctl service move api {active}")
+
+        def check(active):
             wait_for_answer(site, active)
             for name in PAIR:
                 site.machines[name].run(f"""{curl} -d '{{"key": "YQ=="}}' {endpoint}/v3/kv/put""")
+
+        check("alpha")
+        alpha.run("aisctl service move api beta")
+        check("beta")
+        reboot(site, "beta", "alpha")
+        check("alpha")

@@ -64,6 +64,9 @@ def assert_blocked_replica_gets_no_move(database):
 def test_valkey(tmp_path):
     with Valkey.running_on(tmp_path, PAIR) as database:
         assert_blocked_replica_gets_no_move(database)
+        database.settle()
+        database.lose_primary("shut_down")
+        database.settle()
 
 
 def test_mysql_shutdown_loses_no_row(tmp_path):

@@ -15,7 +15,7 @@ import pytest
 
 from tests.drop_in.debian import DebianMachine
 from tests.drop_in.readers import Site
-from tests.drop_in.web_site import wait_for_answer, web_site
+from tests.drop_in.web_site import reboot, wait_for_answer, web_site
 from tests.harness.pages import ROOT, blocks
 from tests.harness.reader import TIMEOUT, Page, init_cluster
 from tests.harness.wait import wait_until
@@ -119,6 +119,8 @@ def test_quick_start(site: Site) -> None:
     alpha.run("systemctl stop corosync", TIMEOUT)
     wait_for(beta, "aisctl status", r"web +\w+ +beta")
     wait_for_answer(site, "beta")
+    alpha.run("systemctl start corosync; aisctl status --wait", TIMEOUT)
+    reboot(site, "beta", "alpha")
 
 
 def test_first_service_of_the_manual(site: Site) -> None:
@@ -131,6 +133,7 @@ def test_first_service_of_the_manual(site: Site) -> None:
     wait_for_answer(site, "alpha")
     page.type("aisctl service move web", "alpha")
     wait_for_answer(site, "beta")
+    reboot(site, "beta", "alpha")
 
 
 def test_printed_steps_add_a_node_that_lacks_the_directory_of_the_key(site: Site) -> None:

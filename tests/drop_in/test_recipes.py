@@ -261,12 +261,15 @@ def test_clients_find_their_data_on_one_server_only(attach, site):
         operator.verify("move", beta)
         assert_stays_healthy(*site.machines.values(), except_for=NO_FENCING)
 
-        alpha.call("systemctl reboot")
-        wait_until(alpha.has_halted, TIMEOUT, "alpha shuts down")
-        alpha.cut_power()
-        alpha.boot()
-        assert_stays_healthy(*site.machines.values(), except_for=NO_FENCING)
-        operator.verify("reboot", beta)
+        for rebooted, active in ((alpha, beta), (beta, alpha)):
+            rebooted.shut_down()
+            assert all(map(is_free, disks[rebooted]))
+            operator.wait_active(active)
+            rebooted.boot()
+            assert_stays_healthy(*site.machines.values(), except_for=NO_FENCING)
+            operator.verify(f"reboot_of_{rebooted.name}", active)
+        operator.type_for_each("aisctl service move", alpha)
+        operator.verify("return", beta)
 
         main_pids = f"systemctl show --value -p MainPID {' '.join(recipe.unit for recipe in recipes)}"
         killed = beta.run(main_pids).split()

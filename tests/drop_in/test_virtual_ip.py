@@ -125,6 +125,12 @@ def test_virtual_ip_survives_a_crash(tmp_path):
         assert_stays_healthy(servers["alpha"], servers["beta"])
 
         add_takeover_check(page, servers)
+
+        servers.shut_down("alpha")
+        wait_for_nginx_on(servers, "beta")
+        assert not servers.is_outlet_off("alpha")
+        servers.switch_on("alpha")
+        assert_stays_healthy(servers["alpha"], servers["beta"])
         assert servers.fenced == [], "no running server was powered off"
         page.end()
 

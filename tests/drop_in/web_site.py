@@ -12,6 +12,7 @@ from tests.drop_in import debian
 from tests.drop_in.deb import package_for
 from tests.drop_in.readers import Site
 from tests.harness.reader import TIMEOUT, Page
+from tests.harness.shared.drop_in.shared_disk import see
 from tests.harness.wait import wait_until
 
 CLIENT = "witness"
@@ -27,6 +28,15 @@ def web_site(directory: Path, nodes: Sequence[str]) -> Iterator[Site]:
         for name in nodes:
             site.machines[name].run("cp /etc/hostname /var/www/html/index.html")
         yield site
+
+
+def reboot(site: Site, active: str, standby: str, port: int = 80) -> None:
+    """Reboot the active node. The standby must answer meanwhile, and the cluster become healthy again."""
+    machine = site.machines[active]
+    machine.shut_down()
+    wait_for_answer(site, standby, port=port)
+    machine.boot()
+    see(machine, "aisctl status")
 
 
 def wait_for_answer(site: Site, *nodes: str, port: int = 80) -> None:

@@ -47,7 +47,8 @@ def test_lvm_nfs_and_a_container_stay_healthy(new_lab):
         alpha.run(f"aisctl service move {service} beta --timeout {TIMEOUT}")
     assert_stays_healthy(alpha, beta)
 
-    alpha.reboot()
-    alpha.wait_up()
-    assert_stays_healthy(alpha, beta)
+    for guest in (alpha, beta):  # first the standby, and then the active node
+        guest.reboot()
+        guest.wait_up()
+        assert_stays_healthy(alpha, beta)
     assert lab.power.fenced == []
