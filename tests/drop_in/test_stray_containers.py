@@ -129,7 +129,7 @@ def test_returned_node_stops_the_containers_that_its_engine_has_restarted(server
 
     # The policy `always` starts a stopped container again with the engine. Maintenance suspends its stop.
     alpha.run("aisctl maintenance on alpha; systemctl restart docker", TIMEOUT)
-    wait_until(lambda: "container shop runs outside" in beta.call("aisctl status")[1], 60, "the warning")
+    see(beta, "aisctl service why shop", "the container shop runs outside cluster control")
     assert containers(alpha) == {"shop"} | OTHERS
     alpha.run("aisctl maintenance off alpha", TIMEOUT)
     wait_for(alpha, OTHERS)
