@@ -7,6 +7,9 @@
 * The daemon waits for the stop of a step's unit, and that stop waits for the host's unit, as containerd's
   does for Docker.
 
+A step's sockets and paths would wait for the daemon itself, which comes after all of them. So their stop
+jobs are told to ignore the order.
+
 Agents and operators add orders at any time, but each needs a reload of systemd. So a search follows it.
 """
 
@@ -44,6 +47,11 @@ START_AGENTS_TARGET: Final = (
 )  # fmt: skip
 """Only an active target keeps its order. In this mode, it neither starts an engine nor waits for one."""
 
+STOP_UNORDERED: Final = ("systemctl", "stop", "--no-block", "--job-mode=ignore-dependencies", "--")
+"""systemd merges this job into the one that waits, which then runs at once."""
+
+_EARLY_TYPES: Final = (".socket", ".path")
+"""Units of these types come before basic.target by default (systemd.socket(5), systemd.path(5))."""
 _BOOT_STAGES: Final = ("local-fs.target", "sysinit.target", "basic.target")
 """The daemon itself comes after these, so no order that is left out would let them stop earlier."""
 
@@ -96,7 +104,7 @@ class HostOrder:
             yield START_AGENTS_TARGET
 
     def _awaited_units(self) -> Procedure[Chains | None]:
-        """Return the units whose stops wait, and the units for whose stops they do."""
+        """Release the sockets and paths. Return the other units whose stops wait, and those they wait for."""
         begun = set(self._stopping)
         if not begun:
             return {}
@@ -107,6 +115,9 @@ class HostOrder:
         states = {words[1]: words[3] for words in jobs if len(words) == 4 and words[2] == "stop"}
         waiting = {unit for unit in begun if states.get(unit) == "waiting"}
         self._stopping -= begun - waiting
+        if "basic.target" in states and (early := {unit for unit in waiting if unit.endswith(_EARLY_TYPES)}):
+            waiting -= early
+            yield (*STOP_UNORDERED, *sorted(early))
         return (yield from units_after(sorted(waiting), (states.keys() - set(_BOOT_STAGES)).__contains__))
 
     def _warn(self, cycles: Chains) -> None:

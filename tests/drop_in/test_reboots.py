@@ -24,9 +24,6 @@ from tests.harness.wait import wait_until
 pytestmark = pytest.mark.timeout(1800)
 """The timeout includes building the package and the machines."""
 
-SHUTDOWN_MAX = 25.0
-"""Less than a step's default stop timeout, which a blocked stop would use up."""
-
 EARLIER = "systemctl show --value --property=After corosync-services.target"
 AGENTS_TARGET = "resource-agents-deps.target"
 
@@ -170,8 +167,7 @@ class Pair:
         print(f"{shutdown}\nThe shutdown took {seconds:.1f} s")
         assert not is_fenced
         assert not self.servers.fenced
-        assert seconds < SHUTDOWN_MAX
-        assert "ordering cycle" not in journal
+        assert not re.findall(".*(?:ordering cycle|needed a kill|cannot be stopped).*", journal)
         assert not [unit for unit in needed if f"Stopping {unit}" in shutdown]
         see(self.machine, "aisctl status")
         assert old.call(self.find_process)[0] != 0
@@ -223,7 +219,7 @@ def test_container_that_the_previous_release_has_started_moves_after_the_upgrade
 
 @pytest.mark.parametrize("unit", ["docker.service", "containerd.service"])
 def test_step_stops_the_engine_itself(new_pair, unit):
-    """systemd stops containerd only after Docker, which no step controls then."""
+    """systemd would stop Docker's socket only after the daemon, and containerd only after Docker."""
     pair = new_pair(*with_engine("docker"))
     pair.run_on_both("systemctl disable --now docker.socket docker containerd")
     pair.start(f"service engine {{\nunit = {unit}\n}}", f"systemctl is-active {unit}")

@@ -13,6 +13,7 @@ from aisexec_guard.kernel.host_order import (
     POLL_INTERVAL,
     SHOW_AGENTS_TARGET,
     START_AGENTS_TARGET,
+    STOP_UNORDERED,
     HostOrder,
 )
 from aisexec_guard.kernel.order_search import FAILURE_DELAY, SHOW
@@ -118,6 +119,17 @@ def test_only_the_units_for_which_a_steps_stop_waits_are_left_out(systemd):
     systemd.jobs["firewalld.service"] = "running"
     assert systemd.after(FAILURE_DELAY) == set()
     assert not systemd.lines
+
+
+@pytest.mark.parametrize("is_shutdown", [True, False])
+def test_socket_of_a_step_does_not_wait_for_the_daemon_at_shutdown(systemd, is_shutdown):
+    systemd.jobs = dict.fromkeys(["db.socket", "db.service", "other.socket"], "waiting")
+    if is_shutdown:
+        systemd.jobs["basic.target"] = "waiting"
+    systemd.order.on_stop(["db.socket", "db.service"])
+    systemd.after()
+    stops = [argv for argv in systemd.commands if argv[1] == "stop"]
+    assert stops == ([(*STOP_UNORDERED, "db.socket")] if is_shutdown else [])
 
 
 def test_storage_stays_ordered_if_that_would_not_help_a_stop(systemd):
