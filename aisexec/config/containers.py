@@ -28,6 +28,12 @@ _RESTARTING: Final = "always|unless-stopped|on-failure"
 _VARIABLE: Final = re.compile(r"^[ \t]*(?:export +)?(\w+)[ \t]*=[ \t]*[\"']?(.*?)[\"']?[ \t]*$", re.MULTILINE)
 _ENVIRONMENT_FILE: Final = re.compile(r"^EnvironmentFiles=(.*) \(ignore_errors=\w+\)$", re.MULTILINE)
 _NAME: Final = re.compile(r"^name:[ \t]*[\"']?([^\s\"']+)", re.MULTILINE)
+_COMMENT: Final = re.compile(r"(?:^|[ \t])#.*", re.MULTILINE)
+_SERVICES: Final = re.compile(r"^services:\s*?\n(( +)\S.*(?:\n(?: .*)?)*)", re.MULTILINE)
+"""Matches the services of a Compose file, and the indentation of their names."""
+_PROFILES: Final = re.compile(r"\bprofiles[\"']? *:")
+_INHERITS: Final = re.compile(r"\bextends[\"']? *:|[\s\[]\*\w")
+_OTHER_FILES: Final = re.compile(r"^include *:|\bextends *:[^:]*(?:service *:[^:]*)?file *:", re.MULTILINE)
 _POLICY: Final = re.compile(rf"^[ \t]+restart:[ \t]*[\"']?({_RESTARTING})", re.MULTILINE)
 
 
@@ -55,8 +61,18 @@ def restart_policy(claims: Iterable[Claim]) -> str:
     return ""
 
 
+def is_owned(claim: Claim, name: str, labels: Mapping[str, str]) -> bool:
+    """Return True if a container is provably that of a claim's unit."""
+    if not (claim.is_exact and is_claimed(claim, name, labels)):
+        return False
+    if claim.project is None or claim.project.services:
+        return True
+    # Compose starts a service that has a profile only on request.
+    return not _may_have_profile(labels.get(f"{_LABEL}service", ""), _labelled_files(labels))
+
+
 def is_claimed(claim: Claim, name: str, labels: Mapping[str, str]) -> bool:
-    """Return True if a container is provably one of a claim's."""
+    """Return True if a claim covers a container."""
     project = claim.project
     if project is None:
         return name == claim.name
@@ -67,9 +83,27 @@ def is_claimed(claim: Claim, name: str, labels: Mapping[str, str]) -> bool:
         return False
     if not _is_same(directory, project.directory):
         return False
-    listed = labels.get(f"{_LABEL}project.config_files", "").split(",")
-    files = [os.path.join(directory, path) for path in listed]
+    files = _labelled_files(labels)
     return _has_files(project, files) and _has_name(project, labels.get(f"{_LABEL}project", ""), files)
+
+
+def _labelled_files(labels: Mapping[str, str]) -> list[str]:
+    listed = labels.get(f"{_LABEL}project.config_files", "").split(",")
+    return [os.path.join(labels[f"{_LABEL}project.working_dir"], path) for path in listed]
+
+
+def _may_have_profile(service: str, files: Sequence[str]) -> bool:
+    """Return True if the files that can be read give a service a profile, or leave that in doubt."""
+    text = _COMMENT.sub("", "\n".join(map(_read, files)))
+    own = "".join(
+        definition
+        for services, indent in _SERVICES.findall(text)
+        for definition in re.split(rf"^{indent}(?=\S)", services, flags=re.MULTILINE)
+        if definition.partition(":")[0].strip("\"'") == service
+    )
+    if own and not _INHERITS.search(own):
+        return _PROFILES.search(own) is not None
+    return bool(_PROFILES.search(text) or _OTHER_FILES.search(text))
 
 
 def _has_files(project: Project, files: Sequence[str]) -> bool:

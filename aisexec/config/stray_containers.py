@@ -12,10 +12,10 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from aisexec.config.containers import is_claimed, read_claims
+from aisexec.config.containers import is_claimed, is_owned, read_claims
 from aisexec.config.types.container_claims import CLAIM_PROPERTIES, RESTARTING_UNITS, Claim
 from aisexec_guard.core.unit_members import STOPPED_STATES, Properties, parse_properties
 from aisexec_ipc.structure import NamedTuple
@@ -80,15 +80,19 @@ def _running(client: str) -> list[Container]:
     return [Container(one["Id"], one["Name"].lstrip("/"), one["Config"].get("Labels") or {}) for one in shown]
 
 
-def _claimed(containers: Sequence[Container], claims: Sequence[Claim]) -> list[Container]:
-    return [one for one in containers if any(is_claimed(claim, one.name, one.labels) for claim in claims)]
+def _matching(
+    containers: Sequence[Container],
+    claims: Sequence[Claim],
+    matches: Callable[[Claim, str, Mapping[str, str]], bool],
+) -> list[Container]:
+    return [one for one in containers if any(matches(claim, one.name, one.labels) for claim in claims)]
 
 
 def _not_in_use(containers: list[Container], units: Sequence[str]) -> list[Container]:
     """Leave out the containers of those units that are active. Two units can share a Compose project."""
     for unit, state in zip(units, _states(*units), strict=True):
         if not _is_inactive(state):
-            used = _claimed(containers, read_claims(_show(CLAIM_PROPERTIES, unit)))
+            used = _matching(containers, read_claims(_show(CLAIM_PROPERTIES, unit)), is_claimed)
             containers = [one for one in containers if one not in used]
     return containers
 
@@ -101,7 +105,7 @@ def sweep(unit: str, others: Sequence[str], *, stops: bool) -> list[str]:
     names: list[str] = []
     for client in dict.fromkeys(claim.client for claim in claims):
         own = [claim for claim in claims if claim.client == client]
-        found = _claimed(_running(client), own) if _may_ask(own[0].engine, deadline) else []
+        found = _matching(_running(client), own, is_owned) if _may_ask(own[0].engine, deadline) else []
         found = found and _not_in_use(found, [unit, *others])
         if found and stops:
             _run(client, "stop", *(container.id for container in found))

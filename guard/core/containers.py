@@ -21,8 +21,8 @@ ENGINE_UNITS: Final = frozenset(
     }
 )  # fmt: skip
 _SHELLS: Final = ("sh", "bash", "dash")
-_WRAPPERS: Final = (*_SHELLS, "env", "nice", "ionice", "sudo", "runuser", "setpriv")
-_SEPARATORS: Final = (";", "&&", "||", "|", "&")
+WRAPPERS: Final = (*_SHELLS, "env", "nice", "ionice", "sudo", "runuser", "setpriv")
+SEPARATORS: Final = (";", "&&", "||", "|", "&")
 _START_VERBS: Final = ("run", "start", "up", "play")
 _OTHER_VERBS: Final = ("exec", "logs", "events", "wait", "attach", "build", "pull", "rm", "stop", "system")
 """The subcommands that start no container, so that a later word `run` is only their argument."""
@@ -141,12 +141,12 @@ def client_calls(command: Sequence[str]) -> list[tuple[int, list[str]]]:
     """Return the calls of an engine's client in a command, each after its place in `unwrapped`."""
     words = unwrapped(command)
     places = (place for place, word in enumerate(words) if basename(word) in CLIENTS)
-    return [(place, list(takewhile(lambda word: word not in _SEPARATORS, words[place:]))) for place in places]
+    return [(place, list(takewhile(lambda word: word not in SEPARATORS, words[place:]))) for place in places]
 
 
 def unwrapped(command: Sequence[str]) -> Sequence[str]:
     """Return the words among which a client may be, including those of a shell's script."""
-    if basename(command[0]) not in _WRAPPERS:
+    if basename(command[0]) not in WRAPPERS:
         return command if basename(command[0]) in CLIENTS else ()
     if not any(basename(word) in _SHELLS for word in command):
         return command

@@ -1,7 +1,7 @@
 """Tells from a systemd unit's commands which containers are provably that unit's.
 
-A command that leaves any doubt claims nothing. So does one that may address another engine than the
-machine's own, such as a remote or a rootless one.
+A claim that leaves any doubt is not exact, and stops nothing. A command claims nothing if it may address
+another engine than the machine's own, such as a remote or a rootless one.
 """
 
 from __future__ import annotations
@@ -9,10 +9,10 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from typing import Final
 
-from aisexec_guard.core.containers import client_calls, commands_of, unwrapped
+from aisexec_guard.core.containers import SEPARATORS, WRAPPERS, client_calls, commands_of, unwrapped
 from aisexec_ipc.structure import NamedTuple
 
 RESTARTING_UNITS: Final = {
@@ -33,6 +33,12 @@ _OTHER_ENGINE: Final = (
 _USER_SWITCHES: Final = ("sudo", "runuser", "setpriv")
 _VARIABLE: Final = re.compile(r"\$\{(\w+)\}|\$(\w+)")
 _ASSIGNMENT: Final = re.compile(r"([A-Za-z_]\w*)=(.*)")
+_PREFIX: Final = re.compile(rf"(?:(?:(?:\S*/)?(?:{'|'.join(WRAPPERS)}|exec)|-[ug] \S+|-\S*|\w+=\S*|\d+) )*")
+"""The words that may precede a program in its command. After others, such as ssh, it is an argument."""
+_CONTAINER_NAME: Final = re.compile(r"\w[\w.-]*")
+
+_STARTS: Final = ("run", "start", "up")
+_STOPS: Final = ("stop", "kill", "rm", "down")
 
 _RUN_FLAGS: Final = re.compile(
     r"-[ditPq]+|--(detach|interactive|tty|rm|rmi|init|privileged|read-only|replace|publish-all|quiet"
@@ -44,6 +50,7 @@ _VALUE_OPTIONS: Final = re.compile(
     r"|attach-service|no-attach|checkpoint|checkpoint-dir)"
 )
 """The options of the other verbs that take a value."""
+_COMPOSE_VERBS: Final = ("up", "start", "stop", "down")
 _COMPOSE_FLAGS: Final = re.compile(r"--(compatibility|verbose|no-ansi|all-resources)")
 
 
@@ -58,7 +65,6 @@ class Project(NamedTuple):
     env_files: tuple[str, ...]
     services: tuple[str, ...]
     """The services that the command names, or nothing for all."""
-    has_profile: bool
 
 
 class Claim(NamedTuple):
@@ -70,11 +76,8 @@ class Claim(NamedTuple):
     project: Project | None = None
     policy: str = ""
     """The value of the command's `--restart`."""
-
-    @property
-    def is_exact(self) -> bool:
-        """False if the claim may cover other units' containers, because no label tells their profile."""
-        return self.project is None or bool(self.project.services) or not self.project.has_profile
+    is_exact: bool = True
+    """False if the containers may be another's. Such a claim only protects them while its unit is active."""
 
     @property
     def engine(self) -> str:
@@ -83,18 +86,48 @@ class Claim(NamedTuple):
 
 
 def claims_of_unit(properties: Mapping[str, str], variables: Mapping[str, str]) -> list[Claim]:
-    """Return what a unit starts, or what it stops if a script starts it. `variables` is its environment."""
+    """Return the containers that a unit starts or stops. `variables` is its environment."""
     directory = properties.get("WorkingDirectory", "").lstrip("!-") or "/"
     is_root = properties.get("User", "") in ("", "root", "0")
 
-    def claims_in(*names: str) -> Iterator[Claim]:
-        for command in commands_of(properties, *names):
-            yield from claims_of(_expand(command, variables), directory, variables, is_root=is_root)
+    def claims_in(commands: Sequence[Sequence[str]], verbs: Sequence[str]) -> list[Claim]:
+        found = (claims_of(command, directory, variables, verbs, is_root=is_root) for command in commands)
+        return [claim for claims in found for claim in claims]
 
-    claims = list(claims_in("ExecStart"))
-    if not any(claim.name or claim.project for claim in claims):
-        claims += claims_in("ExecStop", "ExecStopPost")
-    return list(dict.fromkeys(claims))
+    starts = [_expand(command, variables) for command in commands_of(properties, "ExecStart")]
+    stops = [_expand(command, variables) for command in commands_of(properties, "ExecStop", "ExecStopPost")]
+    started = claims_in(starts, _STARTS)
+    restarted = {_subject(claim) for claim in claims_in(stops, _STARTS)}
+    stopped = [claim for claim in claims_in(stops, _STOPS) if _subject(claim) not in restarted]
+    if not stopped and len(started) == 1 and _ends_with_start(starts[-1]):
+        return started
+    # A unit may start a shared container that it needs, but it stops only its own.
+    claims = [_narrowed(claim, started) for claim in stopped]
+    return list(dict.fromkeys([*claims, *(claim._replace(is_exact=False) for claim in started)]))
+
+
+def _subject(claim: Claim) -> tuple[str, Project | None]:
+    """Return what the claims of one container, or of one project, have in common."""
+    return claim.name, claim.project and claim.project._replace(services=(), env_files=())
+
+
+def _ends_with_start(command: Sequence[str]) -> bool:
+    """Return True if a start is the last thing that a command does, and so prepares no other program."""
+    words = unwrapped(command)
+    ends = ((place + len(call), call) for place, call in client_calls(command))
+    return any(end == len(words) and not set(call).isdisjoint(_STARTS) for end, call in ends)
+
+
+def _narrowed(stopped: Claim, started: Sequence[Claim]) -> Claim:
+    """Limit the stop of a whole project to the services that the unit starts."""
+    if stopped.project is None or stopped.project.services:
+        return stopped
+    starts = [claim for claim in started if _subject(claim) == _subject(stopped)]
+    lists = [claim.project.services for claim in starts if claim.project]
+    if lists and all(lists):
+        services = tuple(service for listed in lists for service in listed)
+        return stopped._replace(project=stopped.project._replace(services=services))
+    return stopped._replace(is_exact=stopped.is_exact and all(claim.is_exact for claim in starts))
 
 
 def _expand(command: Sequence[str], variables: Mapping[str, str]) -> list[str]:
@@ -104,9 +137,14 @@ def _expand(command: Sequence[str], variables: Mapping[str, str]) -> list[str]:
 
 
 def claims_of(
-    command: Sequence[str], directory: str, variables: Mapping[str, str], *, is_root: bool = True
+    command: Sequence[str],
+    directory: str,
+    variables: Mapping[str, str],
+    verbs: Sequence[str] = _STARTS,
+    *,
+    is_root: bool = True,
 ) -> Iterator[Claim]:
-    """Yield the containers that a command starts or stops."""
+    """Yield the containers to which a command applies one of these verbs."""
     words = list(unwrapped(command))
     for place, call in client_calls(command):
         before = words[:place]
@@ -122,23 +160,41 @@ def claims_of(
             client, arguments = engine, ["compose", *call[1:]]
         else:
             client, arguments = call[0], call[2:] if call[1:2] == ["container"] else call[1:]
+        is_exact = _is_program(command, place)
         if arguments[:1] == ["compose"]:
             places = (target for word, target in pairwise(before) if word == "cd")
-            if project := _project(arguments[1:], posixpath.join(directory, *places), environment):
-                yield Claim(client, project=project)
-        elif arguments:
-            yield from _named(client, arguments[0], arguments[1:])
+            home = posixpath.join(directory, *places)
+            if project := _project(arguments[1:], verbs, home, environment):
+                # No label tells a container's profile.
+                has_profile = "--profile" in " ".join(arguments) or environment.get("COMPOSE_PROFILES")
+                is_exact &= bool(project.services or not has_profile)
+                yield Claim(client, project=project, is_exact=is_exact)
+        elif arguments and arguments[0] in verbs:
+            for name, policy in _named(arguments[0], arguments[1:]):
+                yield Claim(client, name, policy=policy, is_exact=is_exact)
 
 
-def _named(client: str, verb: str, arguments: Sequence[str]) -> Iterator[Claim]:
+def _is_program(command: Sequence[str], place: int) -> bool:
+    """Return True if the word at a place of `unwrapped` is run, and is no argument of another program."""
+    prefix = list(takewhile(lambda word: word not in SEPARATORS, reversed(unwrapped(command)[:place])))
+    script = " ".join(" ".join(command).replace(";", " ; ").split()[:place])
+    is_quoted = any(script.count(quote) % 2 for quote in "\"'")
+    return not is_quoted and _PREFIX.fullmatch("".join(f"{word} " for word in reversed(prefix))) is not None
+
+
+def _named(verb: str, arguments: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield the name of each container of a call, with the restart policy that the call gives it."""
     if verb == "run":
         options = dict(_leading_options(arguments, _RUN_FLAGS)[0])
-        yield Claim(client, options.get("--name", ""), policy=options.get("--restart", ""))
-    elif verb in ("start", "stop", "kill", "rm"):
-        yield from (Claim(client, name) for name in _operands(arguments))
+        yield options.get("--name", ""), options.get("--restart", "")
+    elif verb != "kill" or not any(word.startswith(("-s", "--signal")) for word in arguments):
+        # The words after a shell's `$(` are no names.
+        yield from ((name, "") for name in takewhile(_CONTAINER_NAME.fullmatch, _operands(arguments)))
 
 
-def _project(arguments: Sequence[str], directory: str, environment: Mapping[str, str]) -> Project | None:
+def _project(
+    arguments: Sequence[str], verbs: Sequence[str], directory: str, environment: Mapping[str, str]
+) -> Project | None:
     options, rest = _leading_options(arguments, _COMPOSE_FLAGS)
 
     def values(*names: str) -> list[str]:
@@ -147,15 +203,14 @@ def _project(arguments: Sequence[str], directory: str, environment: Mapping[str,
     def paths(names: Sequence[str]) -> tuple[str, ...]:
         return tuple(posixpath.normpath(posixpath.join(directory, name)) for name in names if name)
 
-    has_profile = bool(values("--profile") or environment.get("COMPOSE_PROFILES"))
     is_remote = values("-H", "--host", "-c", "--context")
-    if is_remote or not rest or rest[0] not in ("up", "start", "stop", "down"):
+    if is_remote or not rest or rest[0] not in verbs or rest[0] not in _COMPOSE_VERBS:
         return None
     files = paths(values("-f", "--file") or environment.get("COMPOSE_FILE", "").split(":"))
     home = paths(values("--project-directory")) or tuple(map(posixpath.dirname, files)) or paths(["."])
     name = [environment.get("COMPOSE_PROJECT_NAME", ""), *values("-p", "--project-name")][-1]
     services = tuple(_operands(rest[1:]))
-    return Project(name, home[0], files, paths(values("--env-file")), services, has_profile)
+    return Project(name, home[0], files, paths(values("--env-file")), services)
 
 
 def _leading_options(

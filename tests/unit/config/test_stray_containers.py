@@ -81,6 +81,76 @@ def test_container_is_found_by_its_exact_name_on_the_local_engine(host, unit, is
 
 
 @pytest.mark.parametrize(
+    ("start", "stop", "found"),
+    [
+        ("docker run -d --name web nginx; docker kill --signal=HUP web2", "docker stop web", ["web"]),
+        ("docker stop web2; /opt/up", "exec docker stop web", ["web"]),
+        ("docker start web2 && docker run --name web nginx", "sudo -u bob docker kill web", ["web"]),
+        ("/opt/up", "docker stop web web2; docker start web2", ["web"]),
+        ("docker run --name web nginx", "docker stop $(cat web2 )", ["web"]),
+        ("docker stop web2; /opt/up", "/opt/down; docker start web2", []),
+        ("docker start web2 && exec /opt/app", "/opt/down", []),
+        ("docker start web2; docker start web", "/opt/down", []),
+        ("ssh other docker start web2", "/opt/down", []),
+        ("/opt/up", "docker kill -s HUP web2; docker kill -sHUP web2; docker kill --signal=1 web2", []),
+        ("/opt/up", "ssh other docker stop web2", []),
+        ("/opt/up", "ssh other 'sync; docker stop web2'", []),
+        ("/opt/up", "echo docker stop web2", []),
+        ("/opt/up", "docker exec web docker stop web2", []),
+    ],
+)
+def test_container_that_a_unit_only_mentions_is_left_alone(host, start, stop, found):
+    assert host.sweep(shown(f"/bin/sh -c {start}", f"/bin/sh -c {stop}")) == found
+
+
+@pytest.mark.parametrize(
+    ("start", "stop", "found"),
+    [
+        ("up -d", "down", ["db", "web"]),
+        ("up -d", "stop web", ["web"]),
+        ("up -d web", "down", ["web"]),
+        ("up -d web db", "stop web", ["web"]),
+        ("up -d $UNKNOWN", "down", []),
+        ("--profile a up -d", "down", []),
+        ("stop db", "up -d db", []),
+    ],
+)
+def test_service_of_a_project_must_be_both_started_and_stopped(host, start, stop, found):
+    host.containers = {name: labels(service=name) for name in ("web", "db")}
+    commands = (f"/usr/bin/docker compose {words}" for words in (start, stop))
+    assert host.sweep(shown(*commands, WorkingDirectory="/nowhere/app")) == found
+
+
+WEB = "services:\n\n  web:\n    image: a  # profiles: none\n    depends_on:\n      db: {}\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "services", "found"),
+    [
+        (f"{WEB}  db:\n    image: b\n", "", ["db", "web"]),
+        (f"{WEB}\n# Only by hand.\n  'db':\n    image: b\n\n    profiles:\n    - debug\n", "", ["web"]),
+        (f"{WEB}  db: {{image: b, profiles: [debug]}}\n", "db", ["db"]),
+        (f"x-tool: &tool\n  profiles: [debug]\n{WEB}  db:\n    <<: *tool\n", "", ["web"]),
+        (f"x-all: &all\n  image: b\n{WEB}  db:\n    <<: *all\n", "", ["db", "web"]),
+        (f"{WEB}  db:\n    extends:\n      service: db\n      file: tools.yaml\n", "", ["web"]),
+        (f"include: [tools.yaml]\n{WEB}volumes:\n  db:\n", "", ["web"]),
+        ('{"services": {"web": {}, "db": {"profiles": ["debug"]}}}', "", []),
+    ],
+)
+def test_service_with_a_profile_is_left_alone_unless_it_is_named(host, tmp_path, text, services, found):
+    (tmp_path / "compose.yaml").write_text(text)
+    host.containers = {name: labels(service=name, directory=str(tmp_path)) for name in ("web", "db")}
+    start = f"/usr/bin/docker compose -p app up -d {services}"
+    assert host.sweep(shown(start, WorkingDirectory=tmp_path)) == found
+
+
+def test_shared_container_is_left_alone_while_a_unit_that_starts_it_is_active(host):
+    host.units["other"] = shown("/bin/sh -c docker start web web2", "/usr/bin/docker stop web2")
+    host.states["other"] = "active"
+    assert host.sweep(shown("/usr/bin/docker start --attach web"), "other") == []
+
+
+@pytest.mark.parametrize(
     ("start", "container", "is_found"),
     [
         (UP, labels(), True),
@@ -138,5 +208,5 @@ def test_engine_that_is_not_active_is_not_called(host, state):
 def test_restart_policy_is_read_from_the_command_and_from_the_file(tmp_path, policy):
     (tmp_path / "compose.yml").write_text(f'  a:\n    # restart: always\n    restart: "{policy}"\n')
     for start in (UP, f"/usr/bin/docker run --restart={policy} nginx"):
-        found = restart_policy(read_claims(shown(start, WorkingDirectory=tmp_path)))
+        found = restart_policy(read_claims(shown(start, "/bin/docker stop a", WorkingDirectory=tmp_path)))
         assert policy in found if policy != "no" else not found
