@@ -73,6 +73,10 @@ class Key(NamedTuple):
 _CHECK: Final = NodeCheck("")
 _ALERT: Final = Alert("")
 _AGENT_TIME: Final = "An agent's default comes from its metadata."
+_HOST_NAME: Final = (
+    "Sets the name that a [URL check](#url-checks) sends in the `Host` header and in TLS. The check still"
+    " connects to the URL's host."
+)
 
 STEPS: Final = {
     "run": Key("COMMAND", "Runs a program that stays in the foreground."),
@@ -110,6 +114,14 @@ OPTIONS: Final = {
         f"The value of `every`, but at least 1 s and at most 5 s. {_AGENT_TIME}",
     ),
     "check_user": Key("NAME[:GROUP]", "Runs the check as this user.", "the step's user"),
+    "check_host": Key("NAME", _HOST_NAME, "the URL's host"),
+    "if_check_fails": Key(
+        "report",
+        "Sets what a failure of the step's `check` does. With `recover`, the step is restarted or the service"
+        " moves. With `report`, the service is only shown as degraded, which also alerts. A start then does"
+        " not wait for the check, but a rolling restart does.",
+        "`recover`",
+    ),
     "start": Key(
         "DURATION",
         "Sets the start timeout. A `unit` gets its own `TimeoutStartSec` if that is longer than the default,"
@@ -328,6 +340,7 @@ TEST_OPTIONS: Final = {
         f"{_CHECK.timeout:g} s; for `ping`, 4 s plus 1 s per host",
     ),
     "user": Key("NAME[:GROUP]", "Runs the test as this user. `link` does not accept this option.", "root"),
+    "host": Key("NAME", _HOST_NAME, "the URL's host"),
     "weight": Key(
         "NUMBER",
         "Sets how serious a failure of this check is. A service prefers the node whose failing checks "

@@ -30,7 +30,7 @@ _PUBLIC_KEY: Final = re.compile(
     r"|crypto_\w+|knet_compression_model|link_mode|provider|model|host|algorithm|tie_breaker|tls|keyfile|logfile"
     r"|state_dir|\w+_priority|syslog_facility|subsys|debug|timestamp|watchdog_device|fence_levels|uid|gid|mode"
     r"|auto_tie_breaker_node|nodes|address|with|after|apart|prefer_apart|node_checks|unit|user|check_user"
-    r"|directory|link|timeouts|limits|events|takeover_check"
+    r"|directory|link|timeouts|limits|events|takeover_check|check_host|if_check_fails"
 )
 """The keys of either file whose values are names, addresses or choices."""
 

@@ -1,4 +1,4 @@
-"""Parse the options that the checks of steps and of nodes share: `fall`, `rise`, a timeout and a user."""
+"""Parse the options that the checks of steps and of nodes share, such as `fall` and the timeout."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from typing import Final
 
 from aisexec.config.amf.building import Builder
 from aisexec.config.amf.grammar import Item
-from aisexec.config.types.cluster import CheckOptions, Component
+from aisexec.config.amf.url_checks import with_host
+from aisexec.config.types.cluster import Check, CheckOptions, Component
 
-STEP_KEYS: Final = ("fall", "rise", "check_timeout", "check_user")
+STEP_KEYS: Final = ("fall", "rise", "check_timeout", "check_user", "check_host", "if_check_fails")
 AGENT_KEYS: Final = ("fall", "rise", "check_timeout")
 """An agent's actions run as root, as the OCF standard assumes."""
 
@@ -31,7 +32,21 @@ def with_check_options(component: Component, lines: Mapping[str, Item], builder:
     timeout = duration(lines.get("check_timeout"), builder) or component.check.duration
     fall, rise = (count(lines.get(key), builder) or 1 for key in ("fall", "rise"))
     options = CheckOptions(fall, rise, user(lines.get("check_user"), builder))
-    return replace(component, check=component.check._replace(duration=timeout), check_options=options)
+    command = with_host(component.check.argv, lines.get("check_host"), builder.problems)
+    check = component.check._replace(argv=command, duration=timeout)
+    only_reports = _only_reports(lines.get("if_check_fails"), check, builder)
+    return replace(component, check=check, check_options=options, check_only_reports=only_reports)
+
+
+def _only_reports(item: Item | None, check: Check, builder: Builder) -> bool:
+    if item is None:
+        return False
+    if item.value not in ("recover", "report"):
+        what = f"{item.key}: invalid value {item.value!r}"
+        builder.problems.error(item.where, what, "write recover or report")
+    elif check.key != "check":  # a built-in check is what notices that the step has ended
+        builder.problems.error(item.where, f"{item.key!r} without a 'check'", "remove it")
+    return item.value == "report"
 
 
 def count(item: Item | None, builder: Builder, most: int = COUNT_MAX) -> int:

@@ -10,7 +10,7 @@ from typing import Final
 from aisexec.config.amf.building import Builder, suggest
 from aisexec.config.amf.check_options import count, duration, user
 from aisexec.config.amf.grammar import Block, Item
-from aisexec.config.amf.url_checks import check_argv
+from aisexec.config.amf.url_checks import check_argv, with_host
 from aisexec.config.types.cluster import LINK_CHECK, Group, NodeCheck
 from aisexec.config.types.wrappers import DRAIN, PING, url_of
 
@@ -30,7 +30,7 @@ echo "$1 has $(($5 * $6 / 1048576))M free, less than $4"; exit 1
 """
 """The arguments are the directory, the least bytes, the least percentage, and the limit as it was written."""
 
-OPTIONS: Final = ("every", "timeout", "fall", "rise", "user", "weight", "if_all_fail")
+OPTIONS: Final = ("every", "timeout", "fall", "rise", "user", "host", "weight", "if_all_fail")
 
 _HOST: Final = re.compile(r"[\w:][\w.:%-]*", re.ASCII)
 _DEVICE: Final = re.compile(r"[^\s/:]{1,127}")
@@ -139,6 +139,7 @@ def _with_options(check: NodeCheck, lines: Mapping[str, Item], builder: Builder)
         what = f"if_all_fail: invalid value {everywhere.value!r}"
         builder.problems.error(everywhere.where, what, "write stay or stop")
     return check._replace(
+        argv=with_host(check.argv, lines.get("host"), builder.problems),
         period=duration(lines.get("every"), builder) or check.period,
         timeout=duration(lines.get("timeout"), builder) or check.timeout,
         fall=count(lines.get("fall"), builder) or check.fall,

@@ -126,6 +126,6 @@ def _refuse(line: Item, step: Item, builder: Builder) -> None:
         write = "pass it as a parameter, if the agent has one"
         if line.key == "check_user":
             write = "remove it: an agent runs as root"
-        elif line.key == "check":
+        elif line.key in ("check", "check_host", "if_check_fails"):
             write = "remove it: the agent has its own monitor action"
     builder.problems.error(line.where, what, write)

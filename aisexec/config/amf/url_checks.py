@@ -9,7 +9,7 @@ from typing import Final
 from aisexec.config.amf.commands import argv
 from aisexec.config.amf.grammar import Item
 from aisexec.config.problems import Problems
-from aisexec.config.types.wrappers import ASK_URL
+from aisexec.config.types.wrappers import ASK_URL, url_of
 
 URL_MAX: Final = 2048
 """The most characters in the URL of a check."""
@@ -20,7 +20,8 @@ _REST: Final = re.compile(
     r"(?P<server>(?:[\w.-]+|\[(?P<ipv6>[0-9a-fA-F:.]+)\])(?::(?P<port>[0-9]{1,5}))?)"
     r"(?P<path>/[^?#@]*)?(?P<query>\?[^#@]*)?"
 )
-_FORMS: Final = "write http://HOST[:PORT]/PATH or tcp://HOST:PORT"
+_HOST: Final = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(?:\.[\w-]{1,63})*", re.ASCII)
+_FORMS: Final = "write http://HOST[:PORT]/PATH, https://HOST[:PORT]/PATH or tcp://HOST:PORT"
 
 
 def check_argv(item: Item, problems: Problems) -> tuple[str, ...]:
@@ -39,16 +40,28 @@ def check_argv(item: Item, problems: Problems) -> tuple[str, ...]:
     elif parts is None or url[0] != item.value or not _is_valid_server(parts):
         what = "the URL is not valid"
         write = f"{_FORMS}, with an IPv6 address in brackets, and %XX for special characters, as in %40 for @"
-    elif scheme == "https":
-        what = "https:// is not supported, because an expired certificate would fail the check on every node"
-        write = f"use http://, or write {item.key} = {_curl_line(parts)}"
     elif scheme == "tcp" and (not parts["port"] or rest.removesuffix("/") != parts["server"]):
         what, write = "a tcp:// URL needs a host and a port, and nothing else", "write tcp://HOST:PORT"
     else:
-        target = (parts["path"] or "/") + (parts["query"] or "") if scheme == "http" else ""
+        target = (parts["path"] or "/") + (parts["query"] or "") if scheme != "tcp" else ""
         return (*ASK_URL, f"{scheme}://{parts['login'] or ''}{parts['server']}{target}")
     problems.error(item.where, f"{item.key}: {what}", write)
     return ()
+
+
+def with_host(command: tuple[str, ...], item: Item | None, problems: Problems) -> tuple[str, ...]:
+    """Return a check's command with the name from a `check_host` or `host` line, if there is one."""
+    if item is None:
+        return command
+    if not url_of(command).startswith("http"):
+        what = f"{item.key!r} applies only to a check that is an http:// or https:// URL"
+        problems.error(item.where, what, "remove it")
+    elif not _HOST.fullmatch(item.value):
+        write = f"write only the name, without a port, as in {item.key} = www.example.org"
+        problems.error(item.where, f"{item.key}: the value is not a host name", write)
+    else:
+        return (*ASK_URL, f"{item.value} {url_of(command)}")
+    return command
 
 
 def _is_valid_server(parts: re.Match[str]) -> bool:
@@ -57,9 +70,3 @@ def _is_valid_server(parts: re.Match[str]) -> bool:
     except ValueError:
         return False
     return 0 < int(parts["port"] or 80) < 65536
-
-
-def _curl_line(parts: re.Match[str]) -> str:
-    login, query = "USER:PASSWORD@" if parts["login"] else "", "?QUERY" if parts["query"] else ""
-    url = f"https://{login}{parts['server']}{parts['path'] or '/'}{query}".replace("'", "%27")
-    return f"curl --fail --silent --show-error --insecure --output /dev/null '{url}'"

@@ -73,6 +73,7 @@ FORMS: Final[Mapping[type, Form]] = {
             "on_demand": False,
             "check_options": model.CheckOptions(fall=1, rise=1, user=""),
             "probes": True,
+            "check_only_reports": False,
         },
     ),
     model.Unit: Form(

@@ -314,6 +314,8 @@ class Component:
     check_options: CheckOptions = DEFAULT_CHECK_OPTIONS
     probes: bool = True
     """False if a virtual IP is added without a probe for a duplicate."""
+    check_only_reports: bool = False
+    """True if a failed check only degrades the service. It is never set for a step's built-in check."""
 
     @property
     def wants_notifications(self) -> bool:
@@ -325,7 +327,13 @@ class Component:
         """The component without its check. A running component is restarted only if this changes."""
         recovery = Recovery.COMPONENT_RESTART if self.kind is Kind.ADDRESS else self.recovery
         return replace(
-            self, check=None, check_options=DEFAULT_CHECK_OPTIONS, timeouts=(), recovery=recovery, probes=True
+            self,
+            check=None,
+            check_options=DEFAULT_CHECK_OPTIONS,
+            check_only_reports=False,
+            timeouts=(),
+            recovery=recovery,
+            probes=True,
         )
 
     @property

@@ -56,13 +56,13 @@ if url.scheme == "http":
 ASK_URL: Final = ("python3", "-I", "-S", "-c", _ASK_URL_ONCE)
 """A prefix for the URL of a check. It is part of the configuration digest, so it must not change.
 
-It runs only where guard/url_checker.py cannot.
+The name for the Host header, if the check has one, precedes the URL in the same argument, with a space.
 """
 
 
 def url_of(argv: tuple[str, ...]) -> str:
     """Return the URL of a check, or "" if the check is a command."""
-    return argv[-1] if argv[:-1] == ASK_URL else ""
+    return argv[-1].rpartition(" ")[2] if argv[:-1] == ASK_URL else ""
 
 
 _SHOWN_AS: Final = {KILL_UNIT: "systemctl stop ", UNLESS_MISSING: "", STOP_REPLICA: ""}

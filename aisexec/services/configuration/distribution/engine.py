@@ -72,7 +72,7 @@ from aisexec.services.configuration.distribution.messages import (
     Want,
 )
 from aisexec.services.configuration.distribution.preview import NO_MAINTENANCE, Maintenance
-from aisexec.services.configuration.distribution.refusals import refuse_hazards
+from aisexec.services.configuration.distribution.refusals import refuse_hazards, refuse_new_checks
 from aisexec.services.configuration.distribution.round import Round, base_of, node_names
 from aisexec.services.failover.amf.admin.replica_edits import review
 from aisexec.services.failover.amf.engine import Amf
@@ -411,9 +411,15 @@ class Distribution(Service):
         self._outbox.closed = False
         self._outbox.flush()
         revisions = self.catalogue.revisions.values()
-        held = [Held(one.name, one.generation, self.catalogue.is_current(one.name)) for one in revisions]
+        held = [Held(one.name, one.generation, self._is_offered(one.name)) for one in revisions]
         if held and self._is_encrypted:
             self._send(Offer(tuple(held)))
+
+    def _is_offered(self, name: str) -> bool:
+        """Return True if members may fetch a revision. A 2.1.0 node could not read the new forms of check."""
+        if name == AMF_CONF and refuse_new_checks(self.context.options.amf, self.context.protocol_level):
+            return False
+        return self.catalogue.is_current(name)
 
     def _on_offer(self, sender: int, message: Offer) -> None:
         self._offers[sender] = message
@@ -431,7 +437,7 @@ class Distribution(Service):
         if message.donor == self.context.nodeid and not self._is_copy_in_flight:
             self._is_copy_in_flight = True
             revisions = self.catalogue.revisions.values()
-            current = (revision for revision in revisions if self.catalogue.is_current(revision.name))
+            current = (revision for revision in revisions if self._is_offered(revision.name))
             self._send(Copy(tuple(current)))
 
     def _on_copy(self, sender: int, message: Copy) -> None:

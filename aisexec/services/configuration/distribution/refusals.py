@@ -1,4 +1,4 @@
-"""Decides what refuses a valid change: hazards (see aisexec.config.types.hazards)."""
+"""Decides what refuses a valid change: hazards (see aisexec.config.types.hazards), and older members."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from aisexec.config.types.disk_identity import UNCOMPARED, DiskUse, compare_disk
 from aisexec.config.types.findings import Finding, Findings, Hazard
 from aisexec.config.types.hazards import services_with_own_disks, touched_services
 from aisexec.config.types.options import ExecutiveOptions
+from aisexec.config.types.wrappers import url_of
+from aisexec.services.base.messages import LEVEL_2_2_0
 from aisexec.services.configuration.distribution.limits import REPORT_LINES_MAX
 from aisexec.services.configuration.distribution.messages import Verdict
 
@@ -27,6 +29,23 @@ def refuse_hazards(
         else:
             warnings.append(finding)
     return tuple(errors), tuple(warnings)
+
+
+def refuse_new_checks(cluster: Cluster, protocol_level: int) -> str:
+    """Return why a member cannot read these definitions from amf.conf, or an empty string."""
+    for group in cluster.groups if protocol_level < LEVEL_2_2_0 else ():
+        steps = [step for number in group.units for step in cluster.units[number].components]
+        checks = (*(step.check for step in steps), *group.node_checks, *group.role_checks)
+        urls = [check.argv[-1] for check in checks if check is not None and url_of(check.argv)]
+        uses = {
+            "an https:// check": any(url.startswith("https://") for url in urls),
+            "a check with a host name": any(" " in url for url in urls),
+            "a check that only reports": any(step.check_only_reports for step in steps),
+        }
+        for form in filter(uses.get, uses):
+            what = f"Service {group.label} has {form}, which needs aisexec 2.2.0"
+            return f"{what}, but a node runs 2.1.0. Finish the upgrade first."
+    return ""
 
 
 def with_compared_disks(

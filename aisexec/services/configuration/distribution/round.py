@@ -109,6 +109,9 @@ class Round:
 
     def _decide(self, new: Reconfiguration | None) -> None:
         context, verdicts = self._context, dict(sorted(self._verdicts.items()))
+        if new and (refusal := refusals.refuse_new_checks(new.options.amf, context.protocol_level)):
+            self._end(Result.REFUSED, refusal)  # the old node's own error would not mention the upgrade
+            return
         if new is not None and self._disks:
             verdicts = refusals.with_compared_disks(verdicts, self._disks, context.options, new.options)
         verdicts = refusals.without_own_disks(verdicts, (context.options if new is None else new.options).amf)

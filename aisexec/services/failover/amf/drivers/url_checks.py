@@ -9,8 +9,8 @@ from aisexec_guard.protocol import URL_CHECKER
 
 def with_url_checker(command: Command, timeout: float) -> Command:
     """Return what to run for a check's configured command."""
-    if url := url_of(command.argv):
-        return command._replace(argv=(URL_CHECKER, str(timeout)), input=url, directory="/")
+    if url_of(command.argv):
+        return command._replace(argv=(URL_CHECKER, str(timeout)), input=command.argv[-1], directory="/")
     return command
 
 
