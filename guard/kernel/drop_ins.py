@@ -35,10 +35,12 @@ RELOAD: Final = ("systemctl", "daemon-reload")
 RETRY_DELAY: Final = 30.0
 """Seconds before systemd is asked about TARGET again if it has not answered, as during a busy boot."""
 
-STORAGE: Final = (
-    "blk-availability.service", "drbd.service", "drbd-configured.target", "drbd-graceful-disconnect.service",
-    "drbd-graceful-down.service", "iscsi.service", "iscsid.service", "lvm2-monitor.service",
+_VOLUMES: Final = (
+    "blk-availability.service", "drbd.service", "iscsi.service", "iscsid.service", "lvm2-monitor.service",
     "multipathd.service", "open-iscsi.service", "rbdmap.service",
+)  # fmt: skip
+STORAGE: Final = (
+    *_VOLUMES, "drbd-configured.target", "drbd-graceful-disconnect.service", "drbd-graceful-down.service",
 )  # fmt: skip
 """The units that take block devices away when they stop."""
 
@@ -58,6 +60,9 @@ GATEWAY: Final = "aisexec-gateway.service"
 
 HOST_UNITS: Final = (*STORAGE, *sorted(ENGINE_UNITS), *LIBVIRT, *SYSTEM_LOGS, AGENTS_TARGET, GATEWAY)
 """The units that outlive the daemon at shutdown, unless they are left out. The order starts none of them."""
+
+WITHOUT_TARGET: Final = (*_VOLUMES, AGENTS_TARGET, GATEWAY)
+"""The only ones that are ordered before the daemon itself, whose start then waits for them."""
 
 HOST_FAMILIES: Final = ("drbd@.service", "libpod-.scope")
 """Further such units, by the template or prefix whose drop-ins they share (systemd.unit(5)).
@@ -216,6 +221,8 @@ class DropIns:
 
     def _order_host_units(self) -> None:
         left_out = {*self._left_out, *map(host_unit, self._units.values())}
+        if self._later_unit != TARGET:
+            left_out |= {*HOST_UNITS, *HOST_FAMILIES} - {*WITHOUT_TARGET}
         earlier = " ".join(unit for unit in HOST_UNITS if unit not in left_out)
         self._write(self._path(self._later_unit), f"[Unit]\nAfter={earlier}\n")
         for family in HOST_FAMILIES:
@@ -283,14 +290,18 @@ class DropIns:
         self._on_reloaded()
 
     def _on_target_shown(self, event: Exited) -> None:
-        """Rewrite the drop-ins. Without an answer they name the daemon, which is right for any shutdown."""
+        """Rewrite the drop-ins. If systemd has not answered, an earlier answer holds."""
         if self._retry is not None:
             self._retry.cancel()
         self._retry = self._loop.call_later(RETRY_DELAY, self.refresh) if event.status else None
-        has_target = any(
-            shown.get("ActiveState") == "active" and self._daemon in shown.get("Before", "").split()
-            for shown in parse_properties(event.output)
-        )
+        if event.status:
+            # The file also keeps the answer that an earlier guard has got.
+            has_target = self._path(TARGET).exists()
+        else:
+            has_target = any(
+                shown.get("ActiveState") == "active" and self._daemon in shown.get("Before", "").split()
+                for shown in parse_properties(event.output)
+            )
         self._later_unit = TARGET if has_target else self._daemon
         self._has_asked = True
         self._order_host_units()

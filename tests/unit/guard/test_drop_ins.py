@@ -113,6 +113,27 @@ def test_without_the_target_everything_is_ordered_before_the_daemon(upgraded, sh
     assert "Before=corosync.service" in upgraded.files()["db.service"]
 
 
+@pytest.mark.parametrize("status", [0, 1])
+def test_start_of_a_daemon_without_the_target_waits_for_no_engine(units, status):
+    units.drop_ins.refresh()
+    units.answer(SHOW_TARGET, status=status)
+    assert [path.parent.stem for path in units.directory.glob("*.d/*")] == ["corosync.service"]
+    assert set(units.files()["corosync.service"][1].removeprefix("After=").split()) == {
+        "blk-availability.service", "drbd.service", "iscsi.service", "iscsid.service", "lvm2-monitor.service",
+        "multipathd.service", "open-iscsi.service", "rbdmap.service", "resource-agents-deps.target",
+        "aisexec-gateway.service",
+    }  # fmt: skip
+
+
+def test_failed_query_keeps_the_target_also_after_an_upgrade(upgraded):
+    before, resumed = upgraded.files(), Units(upgraded.directory)
+    upgraded.drop_ins.refresh()
+    resumed.drop_ins.resume(upgraded.drop_ins.snapshot())
+    for units in (upgraded, resumed):
+        units.answer(SHOW_TARGET, status=1)
+        assert units.files() == before
+
+
 def test_failed_query_is_repeated(units, monkeypatch):
     monkeypatch.setattr(drop_ins, "RETRY_DELAY", 0.0)
     units.drop_ins.refresh()
