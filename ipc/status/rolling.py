@@ -104,6 +104,8 @@ class RestartPlan:
     """One of those services that is starting, stopping or restarting."""
     followers: tuple[Follower, ...] = ()
     """Empty if the service itself moves."""
+    start_time: float = 0.0
+    """The seconds for which a check that only reports may fail after a start, or 0 without such a check."""
 
     @classmethod
     def unpack(cls, document: bytes) -> Self:

@@ -184,6 +184,31 @@ def test_unhealthy_successor_gives_the_service_back_to_the_old_program(fall, nod
     assert "alpha" not in cluster.stopped()
 
 
+def reporting(kind):
+    return Operated(SHOPS[kind].replace("every", "if_check_fails = report\nstart = 8s\nevery"))
+
+
+@pytest.mark.parametrize("kind", ["copies", "aware"])
+def test_restart_waits_for_a_check_that_only_reports(kind):
+    cluster = reporting(kind)
+    began = cluster.now
+    inject(cluster, "ill", 6)
+    cluster.aisctl(RESTART)
+    ends = [one.at for one in cluster.history.records if isinstance(one, Notified) and one.event == "ended"]
+    assert sorted(cluster.stopped()) == ["alpha", "beta"]
+    assert ends[0] < began + 1 < began + 6 < ends[1]
+
+
+@pytest.mark.parametrize("kind", ["copies", "aware"])
+def test_restart_stops_if_a_check_that_only_reports_keeps_failing(kind):
+    cluster = reporting(kind)
+    began = cluster.now
+    with on_progress("Restarting", lambda: inject(cluster, "ill", 1000)):
+        assert "the check only reports" in cluster.aisctl(RESTART, 1).errors
+    assert len(cluster.stopped()) == 1
+    assert 8 < cluster.now - began < 15
+
+
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("lines", [(), ("restart_with = shop",)])
 def test_next_copy_waits_for_the_services_that_restart_with_the_last(lines):

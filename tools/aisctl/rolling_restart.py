@@ -134,7 +134,7 @@ class RollingRestart:
         self._wait(awaited)
         self._restarted[unit.name] = self._current(unit)
         # A warm standby is watched when it takes over. A replica's score may date from before its restart.
-        if unit.active_for or self._plan.has_replicas:
+        if unit.active_for or self._plan.has_replicas or self._plan.start_time:
             self._watch(unit, is_active=bool(unit.active_for))
         if self._plan.moves:
             # Only their number counts, because an agent may now prefer another replica to this one.
@@ -229,15 +229,21 @@ class RollingRestart:
             self._home = None
 
     def _watch(self, unit: UnitProgress, *, is_active: bool) -> None:
-        """Fail unless a restarted unit stays healthy until each of its checks has run again."""
+        """Fail unless a restarted unit stays healthy until each of its checks has run again.
+
+        No start waits for a check that only reports, so that check gets the step's start timeout here.
+        """
         output.note(f"Watching {self._label} on {unit.node} for {self._plan.check_time:g} s")
         until = time.monotonic() + self._plan.check_time
+        started_by = until + self._plan.start_time if self._plan.start_time else 0.0
         while time.monotonic() < until:
             time.sleep(POLL_INTERVAL)
             self._read()
             self._check_restarted()
             if trouble := self._current(unit).trouble:
-                raise StepFailed(f"on {unit.node}, {trouble}")
+                if time.monotonic() >= started_by:
+                    raise StepFailed(f"on {unit.node}, {trouble}")
+                until = time.monotonic() + self._plan.check_time
             if is_active:
                 self._check_active(unit)
 

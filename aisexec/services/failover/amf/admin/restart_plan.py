@@ -52,6 +52,7 @@ def restart_plan(table: Table, group: Group, with_defaults: WithDefaults) -> Res
         returns=is_pinned_by_move(table, group),
         has_replicas=any(unit.replica for unit in units),
         check_time=_check_time(units, with_defaults),
+        start_time=_start_time(units),
         dependents=sum(dependents.values()),
         awaited_dependent=next((table.cluster.groups[number].label for number in awaited), ""),
         followers=() if moves else tuple(followers(table, group)),
@@ -124,6 +125,12 @@ def _check_time(units: list[Unit], with_defaults: WithDefaults) -> float:
             checks = filter(None, (with_defaults(unit, step).check, *step.healthchecks))
             times += [(check.period or DEFAULT_INTERVAL) + check.duration for check in checks]
     return max(times, default=DEFAULT_INTERVAL) + 2 * TROUBLE_DELAY
+
+
+def _start_time(units: list[Unit]) -> float:
+    """Return the longest start timeout of a step whose start does not wait for its check."""
+    steps = (step for unit in units for step in unit.components if step.check_only_reports)
+    return max((step.times.instantiate for step in steps), default=0.0)
 
 
 def followers(table: Table, copies: Group) -> Iterator[Follower]:

@@ -30,7 +30,7 @@ class AddressDriver(ProcessDriver):
             problem = result.output if isinstance(result, Ended) else result.problem
             if isinstance(result, Addressed) and result.lacks_device:
                 env.without_device.add(step.name)
-            if problem or step.check is None:
+            if problem or not env.awaits_check(step):
                 problems[step.name] = problem
         for step in batch:
             if step.name not in problems and not any(problems.values()):

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
-from aisexec.config.types.cluster import Component, Recovery, Unit, is_service_block
+from aisexec.config.types.cluster import Component, Kind, Recovery, Unit, is_service_block
+from aisexec.config.types.step_changes import step_changes
 from aisexec.services.base.programs import Command, Programs, StopPlan
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
@@ -133,6 +134,48 @@ class UnitEnvironment:
     """The step whose failed check is being repeated before a planned stop."""
     slow_stop: tuple[str, float] | None = None
     """The systemd unit whose planned stop is taking long, and that stop's limit in seconds."""
+    _configured: dict[str, Component] = field(init=False)
+    """The components of `unit`, by name."""
+
+    def __post_init__(self) -> None:
+        self.configure(self.unit)
+
+    def configure(self, unit: Unit) -> None:
+        """Switch to the unit's definition in a new amf.conf."""
+        self.unit = unit
+        self._configured = {step.name: step for step in unit.components}
+
+    def with_current_check(self, step: Component) -> Component:
+        """Return a step as it was started, but with the check that amf.conf has for it now.
+
+        A check that was edited together with the command may ask for another port, so it is left out.
+        """
+        new = self._configured.get(step.name)
+        if new is None or new.kind is not step.kind or _check_of(new) == _check_of(step):
+            return step
+        if self._is_check_obsolete(step):
+            return step
+        return replace(
+            step, check=new.check, check_options=new.check_options, check_only_reports=new.check_only_reports
+        )
+
+    def _is_check_obsolete(self, step: Component) -> bool:
+        """Return True if amf.conf has dropped a step, or has replaced it by one with another check."""
+        new = self._configured.get(step.name)
+        if step.kind is Kind.AGENT:  # its monitor gets the parameters of the start
+            return False
+        if new is None:
+            return True
+        return _check_of(new) != _check_of(step) and not step_changes((step,), (new,), {}).kept
+
+    def has_deciding_check(self, step: Component) -> bool:
+        """Return True if a step has a check whose failure is a fault."""
+        current = self.with_current_check(step)
+        return current.check is not None and not current.check_only_reports
+
+    def awaits_check(self, step: Component) -> bool:
+        """Return True if a step's start lasts until its check has passed. An obsolete step stops next."""
+        return self.has_deciding_check(step) and not self._is_check_obsolete(step)
 
     @property
     def is_service_block(self) -> bool:
@@ -177,3 +220,7 @@ class UnitEnvironment:
         sent = self.host.registry.invoke(callback, component.name, number)
         self.host.dispatcher.set_timeout(number, timeout if sent else 0.0)
         return (yield)
+
+
+def _check_of(step: Component) -> object:
+    return step.check, step.check_options, step.check_only_reports

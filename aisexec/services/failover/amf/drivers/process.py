@@ -59,8 +59,8 @@ class ProcessDriver:
         """The components whose latest launch has not succeeded. A unit's Result is then that of its start."""
 
     def effective(self, component: Component) -> Component:
-        """Return the component with the timeouts and check interval that apply on this node."""
-        return component
+        """Return the component with the timeouts and the check that apply on this node now."""
+        return self._env.with_current_check(component)
 
     def stop_timeout(self, component: Component) -> float:
         """Return the seconds that amf.conf allows for a clean stop of the component."""
@@ -91,7 +91,7 @@ class ProcessDriver:
         if not problem and component.aware:
             problem = yield from self._await_registration(component)
         # A systemd unit that is not active after its start has died, and more time only delays a failover.
-        timeout = (component if is_systemd_check(component) else timed).times.instantiate
+        timeout = (component if is_systemd_check(self.effective(component)) else timed).times.instantiate
         try:
             return problem or (yield from self._await_first_check(component, timeout))
         finally:
@@ -171,13 +171,14 @@ class ProcessDriver:
     def check_command(self, component: Component, check: Check) -> Command:
         """Return the command for a component's periodic check."""
         command = with_url_checker(self._command(component, check.argv), check.duration)
-        return command._replace(user=component.check_options.user or command.user)
+        return command._replace(user=self.effective(component).check_options.user or command.user)
 
     def check_problem(self, component: Component, result: Ran) -> str:
         """Return the problem that a periodic check has found, or an empty string."""
         if not (result.status or result.timed_out):
             return ""
-        argv = () if component.check is None else component.check.argv
+        check = self.effective(component).check
+        argv = () if check is None else check.argv
         if is_inconclusive(argv, result):
             return ""
         problem = f"its check {describe_check(argv, result)}"
@@ -185,7 +186,7 @@ class ProcessDriver:
 
     def check_now(self, component: Component) -> Task:
         """Run a component's check at once. A component without a check counts as failed."""
-        check = component.check
+        check = self.effective(component).check
         if check is None:
             return "no check"
         result = yield from self._env.run(component, self.check_command(component, check), check.duration)
@@ -193,6 +194,8 @@ class ProcessDriver:
 
     def check_repaired(self, component: Component) -> Task:
         """Test whether an operator has repaired a component that failed during maintenance."""
+        if component.systemd_unit and self.effective(component).check_only_reports:
+            return find_end(self._env, component)
         return self.check_now(component)
 
     def _check_timeout(
@@ -284,16 +287,23 @@ class ProcessDriver:
         The deadline is therefore suspended in maintenance, and the guard keeps the component if the daemon
         exits. Otherwise the guard stops it then, so that the next daemon does not take it for ready.
         """
-        check = component.check
         context = self._env.host.context
-        if check is None:
+        if not self._env.awaits_check(component):
             return ""
+        checked = component
         is_kept = False
         deadline = context.now + timeout
         look_at = context.now
         passes = 0
         while not (fault := self._env.fault_of(component)):
+            if not self._env.awaits_check(component):
+                return ""
+            if (current := self.effective(component)) != checked:
+                checked, passes = current, 0
+            assert checked.check is not None, "an awaited check exists"
             problem = yield from self.check_now(component)
+            if self.effective(component) != checked:  # an edit has overtaken this attempt
+                continue
             self._env.first_check_problem = problem
             passes = 0 if problem else passes + 1
             end = ""
@@ -307,10 +317,10 @@ class ProcessDriver:
             if end and not is_spared:
                 return end
             is_overdue = context.now >= deadline and not is_spared
-            if passes >= component.check_options.rise or (problem and is_overdue):
+            if passes >= checked.check_options.rise or (problem and is_overdue):
                 limit = self._env.describe_limit(timeout, "start")
                 return problem and f"its check fails after {limit}: {problem}"
-            yield from self._env.waiter.sleep(FIRST_CHECK_INTERVAL if problem else check.period)
+            yield from self._env.waiter.sleep(FIRST_CHECK_INTERVAL if problem else checked.check.period)
         return f"it {fault}"
 
     def _unwatch(self, component: Component) -> None:

@@ -170,9 +170,12 @@ class ActionRecorder:
         self._programs.unmount(number, component, directory, timeout)
 
     def _action_of(self, unit: LocalUnit, component: Component, command: Command) -> _Action:
+        if component.name in unit.running:  # its commands may be those of an earlier amf.conf
+            component = next((step for step in unit.components if step.name == component.name), component)
         check = None
-        if component.check is not None and component.kind is not Kind.AGENT:
-            check = unit.drivers[component.kind].check_command(component, component.check)
+        current = unit.env.with_current_check(component).check
+        if current is not None and component.kind is not Kind.AGENT:
+            check = unit.drivers[component.kind].check_command(component, current)
         name = action_name(component, command, check)
         is_starting = unit.is_starting(component)
         action = _Action(unit, component, name, self._context.now, self._context.wall_time, argv=command.argv)
@@ -258,7 +261,9 @@ class ActionRecorder:
             before = self._abnormal.pop((name, action.name), "")
             if outcome:
                 self._abnormal[name, action.name] = outcome
-            is_news = outcome != before or (has_failed and action.name == CHECK)
+            # A check that only reports can fail for hours, which would push all else out of the history.
+            only_reports = unit.env.with_current_check(action.component).check_only_reports
+            is_news = outcome != before or (has_failed and action.name == CHECK and not only_reports)
             is_news |= self._is_slow(action) and action.unit.starting is not None
         else:
             is_routine = action.is_routine or action.name in _ROUTINE
@@ -342,6 +347,12 @@ class ActionRecorder:
             output=output,
         )
         self._history.add(entry, at_once=status == KILLED)
+
+    def on_reload(self) -> None:
+        """End the first checks for which no start waits any more."""
+        for name, action in list(self._first_checks.items()):
+            if not action.unit.env.awaits_check(action.component):
+                self._interrupt(name, only_first_check=True)
 
     def on_guard_stopped_all(self, units: Iterable[LocalUnit]) -> None:
         """Record that the guard has stopped everything by itself, which ends all requests."""

@@ -61,7 +61,7 @@ class Checks:
         self._failures: Counter[str] = Counter()
         """The number of consecutive failed checks of each component."""
         self.problems: dict[str, str] = {}
-        """The latest problem of each component whose check has failed fewer than `fall` times in a row."""
+        """The latest problem of each component whose check fails, but has not caused a fault."""
         self._watched: set[str] = set()
         """The components that need no polling, because systemd notifies the guard when they exit."""
         self._end_queries: dict[str, int] = {}
@@ -121,8 +121,9 @@ class Checks:
 
     def schedule(self, component: Component) -> None:
         """Run a component's next check after one interval."""
-        check = self._drivers[component.kind].effective(component).check
-        if check is not None and not (component.name in self._watched and is_systemd_check(component)):
+        current = self._drivers[component.kind].effective(component)
+        check = current.check
+        if check is not None and not (component.name in self._watched and is_systemd_check(current)):
             self._pending[self._env.host.dispatcher.call_later(self._env.waiter, check.period)] = component
 
     def suspend(self) -> None:
@@ -152,13 +153,31 @@ class Checks:
         self.problems.pop(component.name, None)
         self.pause(component)
 
-    def replace(self, old: Component, new: Component) -> None:
+    def replace(self, new: Component) -> None:
         """Switch a running component to a changed check."""
-        self._failures.pop(old.name, None)
-        self.problems.pop(old.name, None)
-        self.pause(old)
-        self.schedule(new)
+        self._restart(new)
         self.disks.start(new)
+
+    def scheduled(self) -> list[tuple[Component, Component]]:
+        """Return each step whose check is running or scheduled, both as started and with that check."""
+        return [(step, self._env.with_current_check(step)) for step in self._pending.values()]
+
+    def on_reconfigured(self, before: Iterable[tuple[Component, Component]]) -> None:
+        """Switch to the edited checks, although a long start or stop may delay the rest of the change."""
+        for step, checked in before:
+            if self._env.with_current_check(step) != checked:
+                self._restart(step)
+
+    def _restart(self, component: Component) -> None:
+        # Only a pass ends a reported failure. Otherwise each edit would announce a recovery.
+        if not self._only_reports(component):
+            self._failures.pop(component.name, None)
+            self.problems.pop(component.name, None)
+        self.pause(component)
+        self.schedule(component)
+
+    def _only_reports(self, component: Component) -> bool:
+        return self._env.with_current_check(component).check_only_reports
 
     def on_watched(self, event: Watched, components: Iterable[Component]) -> None:
         """Stop polling a component once the guard watches it through systemd.
@@ -237,7 +256,7 @@ class Checks:
             return None
         if self.count(component, problem):
             return Fault(component, problem)
-        if not problem and self._could_end_unnoticed(component):
+        if (not problem or self._only_reports(component)) and self._could_end_unnoticed(component):
             self._query_end(component)
         else:
             self.schedule(component)
@@ -253,17 +272,20 @@ class Checks:
         return context.standstill_at > began_at and context.now < failing_since + STANDSTILL_MAX
 
     def count(self, component: Component, problem: str) -> bool:
-        """Count the result of a check. Return True if the check has now failed `fall` times in a row."""
+        """Count the result of a check. Return True if the component has failed, after `fall` in a row."""
         self._failures[component.name] = failures = self._failures[component.name] + 1 if problem else 0
         self.problems.pop(component.name, None)
-        has_failed = failures >= component.check_options.fall
+        current = self._env.with_current_check(component)
+        has_failed = failures >= current.check_options.fall and not current.check_only_reports
         if problem and not has_failed:
-            self.problems[component.name] = problem
+            note = " (the check only reports)" if current.check_only_reports else ""
+            self.problems[component.name] = problem + note
         return has_failed
 
     def _could_end_unnoticed(self, component: Component) -> bool:
         """Return True for an unwatched systemd unit with its own check, which may only look for hangs."""
-        return self._env.host.lacks_bus and bool(component.systemd_unit) and not is_systemd_check(component)
+        current = self._env.with_current_check(component)
+        return self._env.host.lacks_bus and bool(component.systemd_unit) and not is_systemd_check(current)
 
     def _query_end(self, component: Component) -> None:
         host = self._env.host

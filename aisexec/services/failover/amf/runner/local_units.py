@@ -177,6 +177,7 @@ class LocalUnits:
             if records.is_removed and records not in self.inventory.occupied:
                 del self.neighbours.owners[records], self._runner_of[records]
         self._assigned = set(self.runners)
+        self._recorder.on_reload()
         self.sweeper.on_reload()
         self.unmanaged_disks.load()
 

@@ -54,7 +54,7 @@ def _delays_local_recovery(unit: LocalUnit) -> bool:
 
 def has_doubtful_check(unit: LocalUnit, step: Component) -> bool:
     """Return True if a step's last check has failed, and the planned stop has to repeat it first."""
-    return step.name in unit.checks.problems
+    return step.name in unit.checks.problems and unit.env.has_deciding_check(step)
 
 
 def repeat_check(unit: LocalUnit, step: Component) -> Task:
@@ -64,11 +64,11 @@ def repeat_check(unit: LocalUnit, step: Component) -> Task:
     """
     env = unit.env
     driver = unit.drivers[step.kind]
-    check = driver.effective(step).check
-    assert check is not None, "only a step with a check has a problem"
     unit.checks.pause(step)
     confirmed = ""
-    while is_stop_planned(unit) and not unit.is_in_maintenance:
+    while is_stop_planned(unit) and not unit.is_in_maintenance and env.has_deciding_check(step):
+        check = driver.effective(step).check
+        assert check is not None, "a deciding check exists"
         result = yield from env.run(step, driver.check_command(step, check), check.duration)
         problem = driver.check_problem(step, result)
         if unit.checks.count(step, problem):

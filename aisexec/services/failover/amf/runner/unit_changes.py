@@ -87,7 +87,7 @@ class UnitChanges:
         unit.plan_stops()
         if old.setup != new.setup:
             unit.keep_across_restart(new)
-        unit.checks.replace(old, new)
+        unit.checks.replace(new)
         if new.name in (faults := unit.env.faults):
             faults[new.name] = faults[new.name]._replace(component=new)
 
