@@ -36,6 +36,10 @@ EXTENDED_START: Final = "extended start"
 REPEATED_CHECK: Final = "repeated check"
 """The name of the running action that repeats a failed check before a planned stop."""
 
+STARTING: Final = "starting"
+MOVING: Final = "moving"
+"""The values of `ServiceHealth.transition`."""
+
 
 class Health(StrEnum):
     """The state of a service, of durable state or of the cluster."""
@@ -62,6 +66,7 @@ class Health(StrEnum):
 
 
 _SEVERITIES: Final = (Health.STOPPED, Health.HEALTHY, Health.DEGRADED, Health.UNKNOWN, Health.FAILED)
+_URGENT_WORDS: Final = (Health.FAILED.value, Health.UNKNOWN.value, STARTING, MOVING)
 _EXIT_STATUSES: Final = {Health.DEGRADED: 1, Health.FAILED: 2, Health.UNKNOWN: 3}
 
 
@@ -205,6 +210,13 @@ class ServiceHealth(_Advised):
     """True if it is degraded only because it lacks the nodes that are `off_as_planned`."""
     addresses: tuple[str, ...] = field(default=(), kw_only=True)
     """Its first ADDRESSES_MAX virtual IPs, whether or not it runs."""
+    transition: str = field(default="", kw_only=True)
+    """STARTING or MOVING if its state is FAILED only because it is not up yet, and nothing has failed."""
+
+    @property
+    def shown_state(self) -> str:
+        """The state as people read it. Scripts, metrics and alerts use `state`."""
+        return self.transition or self.state.value
 
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Self:
@@ -338,14 +350,28 @@ class ClusterHealth(_Record):
     @property
     def summary(self) -> str:
         """One line that names what needs attention, most urgent first, or else says "healthy"."""
+        return self._summarise(lambda service: service.state)
+
+    @property
+    def shown_summary(self) -> str:
+        """The summary as people read it, with each service's `shown_state`."""
+        return self._summarise(lambda service: service.shown_state)
+
+    @property
+    def shown_state(self) -> str:
+        """The state as people read it. It is "failed" only if a service is shown as failed."""
+        shown = {service.shown_state for service in self.services}
+        return next((word for word in _URGENT_WORDS if word in shown), self.state.value)
+
+    def _summarise(self, word_of: Callable[[ServiceHealth], str]) -> str:
         if not self.quorate:
             absent = [node for node in self.nodes if not node.is_member]
             off = abbreviate([node.name for node in absent if node.state is NodeState.OFF])
             unknown = abbreviate([node.name for node in absent if node.state is not NodeState.OFF])
             details = (off and f"{off}: off", unknown and f"state on {unknown} unknown")
             return "; ".join(filter(None, ("no quorum on this node", *details)))
-        parts = [*self._named(Health.FAILED, Health.UNKNOWN, Health.DEGRADED), *self._other_problems()]
-        return "; ".join(parts or ["healthy", *self._named(Health.STOPPED)])
+        parts = [*self._named(word_of, *_URGENT_WORDS, Health.DEGRADED), *self._other_problems()]
+        return "; ".join(parts or ["healthy", *self._named(word_of, Health.STOPPED)])
 
     @property
     def stall(self) -> Notice | None:
@@ -362,11 +388,9 @@ class ClusterHealth(_Record):
             if problem.summary == LOCKS_WAIT or problem.reason == stalled or not self.quorate
         )
 
-    def _named(self, *states: Health) -> list[str]:
-        names = {
-            state: [service.name for service in self.services if service.state is state] for state in states
-        }
-        return [f"{abbreviate(found)}: {state}" for state, found in names.items() if found]
+    def _named(self, word_of: Callable[[ServiceHealth], str], *words: str) -> list[str]:
+        names = {word: [one.name for one in self.services if word_of(one) == word] for word in words}
+        return [f"{abbreviate(found)}: {word}" for word, found in names.items() if found]
 
     def _other_problems(self) -> list[str]:
         groups: dict[str, list[str]] = {}

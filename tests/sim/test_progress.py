@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from itertools import groupby
+
 import pytest
 
 from aisexec.services.failover.alerts.limits import TRANSITION_TIME
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
-from aisexec_tools.aisctl.status import service_lines
+from aisexec_tools.aisctl.status import service_lines, status_lines
 from tests.harness.failover import Failover
 from tests.harness.shared.sim.alerts import PAGER, sent
 from tests.harness.shared.sim.amf_promotion import scores
@@ -114,3 +116,68 @@ def test_move_that_fails_is_alerted(commands):
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
     cluster.pass_time(TRANSITION_TIME + 2)
     assert [one[1] for one in sent(cluster, "a")] == ["service_failed"]
+
+
+CHECKED = "service db {\n run = /bin/db\n check = /bin/ready\n start = 6s\n}\n"
+
+
+def shown_during(cluster, seconds, name="db", at="beta"):
+    """Return the successive states that the status shows for a service."""
+    words = []
+    for _ in range(round(seconds * 4)):
+        cluster.pass_time(0.25)
+        words.append(health(cluster, name, at).shown_state)
+    return [word for word, _ in groupby(words)]
+
+
+def test_first_start_is_shown_as_starting_until_it_fails(commands):
+    commands["/bin/ready"] = 0.01, 1, ""
+    cluster = Failover(CHECKED + CHAIN, 3).start()
+    cluster.pass_time(3)
+    status = cluster.health("beta")
+    text = "\n".join(line.text for line in status_lines(status, 0))
+    assert "db, web, cdn: starting" in text
+    assert "failed" not in text
+    document = status.as_json()
+    assert (document["state"], document["summary"]) == ("failed", "db, web, cdn: failed")
+    assert (status.exit_status, document["services"][0]["state"]) == (2, "failed")
+    assert shown_during(cluster, 30) == ["starting", "failed"]
+    assert health(cluster, "cdn").shown_state == "failed"
+
+
+def stop_and_start(cluster):
+    cluster.order(Operation.SI_SWAP, "db", "gamma")
+    cluster.pass_time(5)
+    cluster.order(Operation.LOCK, "db")
+    cluster.pass_time(1)
+    cluster.order(Operation.UNLOCK, "db")
+
+
+CAUSES = {
+    "move": (lambda cluster: cluster.order(Operation.SI_SWAP, "db", "gamma"), "moving"),
+    "standby": (lambda cluster: cluster.order(Operation.LOCK, "alpha"), "moving"),
+    "shutdown": (lambda cluster: cluster.node("alpha").leave(), "moving"),
+    "restart": (lambda cluster: cluster.order(Operation.RESTART, "db"), "starting"),
+    "start": (stop_and_start, "starting"),
+    "edit": (lambda cluster: cluster.reload(CHECKED.replace("/bin/db", "/bin/db -v") + CHAIN), "starting"),
+    "exit": (lambda cluster: cluster.node("alpha").guard.kill("db"), "failed"),
+    "crash": (lambda cluster: cluster.node("alpha").power_off(), "failed"),
+}
+
+
+@pytest.mark.parametrize(("act", "word"), CAUSES.values(), ids=CAUSES)
+def test_outage_is_shown_as_failed_only_after_a_failure(commands, act, word):
+    cluster = started(CHECKED + CHAIN)
+    commands["/bin/ready"] = 3, 0, ""
+    act(cluster)
+    assert set(shown_during(cluster, 15)) & {"starting", "moving", "failed"} == {word}
+    assert health(cluster).active
+
+
+def test_move_soon_after_a_recovery_is_shown_as_moving(commands):
+    cluster = started(CHECKED)
+    cluster.node("alpha").guard.kill("db")
+    cluster.pass_time(3)
+    commands["/bin/ready"] = 3, 0, ""
+    assert cluster.order(Operation.SI_SWAP, "db", "gamma") == "OK"
+    assert shown_during(cluster, 5) == ["moving", "healthy"]

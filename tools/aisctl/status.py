@@ -36,6 +36,7 @@ REFRESH: Final = 1.0
 STYLES: Final = {
     "healthy": "green", "online": "green", "degraded": "yellow", "standby": "yellow", "maintenance": "yellow",
     "failed": "bold red", "lost": "bold red", "off": "red", "unknown": "magenta", "stopped": "dim",
+    "starting": "yellow", "moving": "yellow",
 }  # fmt: skip
 """The colour of each state of a service or a node."""
 
@@ -69,7 +70,8 @@ def status(service: str | None, watch: bool, wait: bool, timeout: float | None) 
 
     A service is healthy, degraded, failed, stopped (on purpose) or unknown (from this node). One that is not
     healthy comes first, with the reason and the next step. Never start a service by hand because its state is
-    unknown: it may be running on a node that this one cannot reach.
+    unknown: it may be running on a node that this one cannot reach. A service that is not up yet is shown as
+    starting or moving until something fails, and counts as failed in the exit status.
 
     With SERVICE, the other services are left out, also from the exit status.
 
@@ -77,7 +79,7 @@ def status(service: str | None, watch: bool, wait: bool, timeout: float | None) 
     Exit status:
       0   every service is healthy, or stopped on purpose
       1   degraded
-      2   a service has failed
+      2   a service has failed, or is starting or moving
       3   unknown: this node has no quorum, or cannot tell the state of a service
       69  the daemon is not running on this node
       75  the daemon is busy, or --wait has timed out
@@ -117,8 +119,8 @@ def _only(name: str | None, health: ClusterHealth) -> ClusterHealth:
 def status_lines(health: ClusterHealth, now: float) -> list[Line]:
     """Return the whole status: headline, warnings, services and nodes."""
     members = f"{sum(node.is_member for node in health.nodes)} of {len(health.nodes)} nodes"
-    head = f"{health.name}: {health.summary} ({members}, seen from {health.here})"
-    lines = [Line(output.cell(head), health.state.value)]
+    head = f"{health.name}: {health.shown_summary} ({members}, seen from {health.here})"
+    lines = [Line(output.cell(head), health.shown_state)]
     lines += [Line(output.cell(f"Warning: {warning}"), "degraded") for warning in health.warnings]
     lines += [line for problem in health.problems for line in advice_lines(problem)]
     if health.quorate and health.durable.state.exit_status:
@@ -134,7 +136,7 @@ def service_lines(services: Sequence[ServiceHealth], now: float) -> list[Line]:
     rows = [
         (
             service.name,
-            service.state.value,
+            service.shown_state,
             ",".join(service.active) or "-",
             ",".join(service.standby) or "-",
             ago(now - service.since) if service.since else "",
@@ -160,7 +162,7 @@ def _explained(
     first, *rest = output.table(head, rows).split("\n")
     yield Line(first)
     for text, subject in zip(rest, subjects, strict=True):
-        yield Line(text, subject.state.value)
+        yield Line(text, subject.shown_state if isinstance(subject, ServiceHealth) else subject.state.value)
         if subject.state is not Health.HEALTHY:
             yield from advice_lines(subject, "    ")
         if isinstance(subject, ServiceHealth) and subject.failures:

@@ -25,8 +25,8 @@ def of_health(reading: Reading) -> str:
     return json.dumps(
         {
             "name": printable(health.name),
-            "state": health.state.value,
-            "summary": printable(health.summary),
+            "state": health.shown_state,
+            "summary": printable(health.shown_summary),
             "notes": top_text.notes(reading),
             "counts": top_text.counts(health),
             "services": [_entry(each, _place(each)) for each in top_text.worst_first(health)],
@@ -38,7 +38,7 @@ def of_health(reading: Reading) -> str:
 def _entry(entry: ServiceHealth | NodeHealth, place: str) -> dict[str, object]:
     return {
         "name": printable(entry.name),
-        "state": entry.state.value,
+        "state": entry.shown_state if isinstance(entry, ServiceHealth) else entry.state.value,
         "place": printable(place),
         "reason": printable(entry.reason),
         "next_step": printable(entry.next_step),

@@ -23,7 +23,7 @@ SERVICE_LINES_MIN = 9
 """Lines for services and their advice on a small screen, which cuts off the statistics instead."""
 STATE_STYLES = {
     "healthy": "green", "online": "green", "degraded": "yellow", "unknown": "bold yellow",
-    "failed": "bold red", "lost": "bold red",
+    "failed": "bold red", "lost": "bold red", "starting": "yellow", "moving": "yellow",
 }  # fmt: skip
 LINK_STYLES = {"up": "green", "down": "bold red"}
 

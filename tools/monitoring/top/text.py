@@ -121,7 +121,7 @@ def worst_first(health: ClusterHealth) -> list[ServiceHealth]:
 
 def counts(health: ClusterHealth) -> str:
     """Return the number of services in each state, such as "1 failed, 20 healthy"."""
-    found = Counter(service.state for service in worst_first(health))
+    found = Counter(service.shown_state for service in worst_first(health))
     return ", ".join(f"{number} {state}" for state, number in found.items()) or "none in amf.conf"
 
 
@@ -167,9 +167,10 @@ def traffic_facts(reading: Reading, rates: Rates | None) -> list[Fact]:
 
 def facts(reading: Reading) -> list[Fact]:
     """Return the summary lines: the cluster's health, its warnings and quorum."""
-    level, text = state(reading)
+    health = reading.health
+    is_bad = state(reading).level == "bad" and health.shown_state == health.state
     warnings = [Fact("warning", note, True) for note in notes(reading)]
-    return [Fact("state", text, level == "bad"), *warnings, quorum_fact(reading)]
+    return [Fact("state", printable(health.shown_summary), is_bad), *warnings, quorum_fact(reading)]
 
 
 def event_line(event: Event) -> str:
@@ -242,7 +243,7 @@ def service_rows(reading: Reading) -> list[tuple[str, ...]]:
     rows = (
         (
             service.name,
-            service.state.value,
+            service.shown_state,
             " ".join(service.active),
             " ".join(service.standby),
             ago(reading.clock - service.since) if service.since else "",

@@ -212,7 +212,7 @@ class Commands:
             service = service_health(view, instance)
             group = table.cluster.groups[instance.group]
             lines += dict.fromkeys(text for _, text in waits_of(view, group) if text not in service.reason)
-            lines += [f"Health: {service.state}. {service.reason}"] * bool(service.reason)
+            lines += [f"Health: {service.shown_state}. {service.reason}"] * bool(service.reason)
             if service.advice and service.advice != see_why(service.name):
                 lines.append(f"Next step: {service.next_step}")
         # The ledger has not decided on the new ring, and would claim to wait for quorum.

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import takewhile
 
 from aisexec.config.types.cluster import Group, Instance, Unit
 from aisexec.services.failover.amf.health.replicas import has_trouble
+from aisexec.services.failover.amf.health.service_facts import ServiceFacts
 from aisexec.services.failover.amf.health.targets import reachable
-from aisexec.services.failover.amf.health.view import View
+from aisexec.services.failover.amf.health.view import Verdict, View
 from aisexec.services.failover.amf.health.waits import waits_of
 from aisexec.services.failover.amf.limits import START_EXTENSION_MAX
 from aisexec.services.failover.amf.messages import TroubleCause
-from aisexec.services.failover.amf.table.records import ACTIVE
+from aisexec.services.failover.amf.table.records import ACTIVE, STOPPED
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.failover.amf.table.stop_causes import is_recovering
 from aisexec.services.history.entries import RUN, Entry, describe_action
@@ -20,7 +22,9 @@ from aisexec_ipc.history import EventKind
 from aisexec_ipc.layouts.amf import Presence
 from aisexec_ipc.status.health import (
     EXTENDED_START,
+    MOVING,
     NAMED_MAX,
+    STARTING,
     Health,
     RunningAction,
     ServiceHealth,
@@ -122,6 +126,38 @@ def _is_coming(table: Table, group: Group) -> bool:
         for unit, role in table.plan[instance].items():
             if role is ACTIVE and table.hosts(table.cluster.units[unit]) <= table.present:
                 return True
+    return False
+
+
+def transition_of(service: ServiceFacts, verdict: Verdict) -> str:
+    """Return STARTING or MOVING for a service that is down although nothing has failed, or else ""."""
+    if verdict.state is not Health.FAILED or not verdict.is_coming_up:
+        return ""
+    view = service.view
+    table = service.table
+    needed = reachable(table, service.group, lambda dependent: (*dependent.needs, *dependent.beside))
+    down = (service.group, *(group for group in needed if _is_down(view, group)))
+    if any(_has_failed(view, group) for group in down):
+        return ""
+    number = service.instance.number
+    previous = table.previous_active.get(number)
+    if previous is None or table.handovers.get(number, "").partition(": ")[2] == STOPPED:
+        return STARTING
+    return STARTING if table.plan[number].get(previous.unit) is ACTIVE else MOVING
+
+
+def _has_failed(view: View, group: Group) -> bool:
+    """Return True if a failure has caused a service's outage, or has happened during it."""
+    table = view.table
+    restarting = filter(table.may_be_active, table.recovering.intersection(group.units))
+    if is_recovering(table, group) or list(restarting):
+        return True
+    names = (table.cluster.instances[number].name for number in group.instances)
+    since = min(view.down_since.get(name, view.wall_time) for name in names) * 1e9
+    for number in group.units:
+        entries = reversed(view.history.store.series(EventKind.ACTION, table.cluster.units[number].name))
+        if any(entry.has_failed for entry in takewhile(lambda entry: entry.time >= since, entries)):
+            return True
     return False
 
 

@@ -17,7 +17,7 @@ from aisexec.services.failover.amf.health import service_stopped as stopped
 from aisexec.services.failover.amf.health import service_unknown as unknown
 from aisexec.services.failover.amf.health.findings import first_finding, unless_unsafe
 from aisexec.services.failover.amf.health.following import lags
-from aisexec.services.failover.amf.health.progress import with_progress
+from aisexec.services.failover.amf.health.progress import transition_of, with_progress
 from aisexec.services.failover.amf.health.replicas import replica_problem
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, latest_time
 from aisexec.services.failover.amf.health.targets import expected_failure, takeover_problem
@@ -55,7 +55,7 @@ def _judge(service: ServiceFacts, problems: dict[int, str]) -> Verdict:
         # The service is not meant to run, or does not run.
         or stopped.on_purpose(service)
         or stopped.for_shutdown(service)
-        or failed.not_running(service)
+        or _coming_up(failed.not_running(service))
         # From here on, the service has an active unit, but that unit may not work.
         or unknown.in_maintenance(service)
         or failed.broken(service)
@@ -69,6 +69,10 @@ def _judge(service: ServiceFacts, problems: dict[int, str]) -> Verdict:
         or first_finding(service)
         or Verdict(Health.HEALTHY)
     )
+
+
+def _coming_up(verdict: Verdict | None) -> Verdict | None:
+    return verdict and verdict._replace(is_coming_up=verdict.in_transition)
 
 
 def _health_by_own_guard(service: ServiceFacts, verdict: Verdict) -> ServiceHealth:
@@ -107,6 +111,7 @@ def _health_by_table(service: ServiceFacts, verdict: Verdict | None = None) -> S
         failures={unit.label: counts[unit.number] for unit in service.present if unit.number in counts},
         lag=lags(service.table, service.group),
         degraded_as_planned=verdict.state is Health.DEGRADED and _is_degraded_as_planned(service, problems),
+        transition=transition_of(service, verdict),
     )
 
 

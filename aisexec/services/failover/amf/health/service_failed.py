@@ -357,10 +357,12 @@ def _outage(service: ServiceFacts, unit: Unit) -> Verdict | None:
     if state.presence is Presence.RESTARTING:
         reason = f"On {unit.label}: {state.note or 'restarting'}."
         since = latest_time([state.since])
-        return Verdict(Health.FAILED, reason, service.why, since=since, in_transition=True)
+        is_sound = not state.last_failure
+        return Verdict(Health.FAILED, reason, service.why, since, in_transition=True, is_coming_up=is_sound)
     if trouble is not None and trouble.has_failed:
         reason = f"On {unit.label}, {trouble.reason}."
-        return Verdict(Health.FAILED, reason, service.why, since=since, in_transition=True)
+        is_sound = trouble.cause is TroubleCause.NO_FAULT
+        return Verdict(Health.FAILED, reason, service.why, since, in_transition=True, is_coming_up=is_sound)
     fitness = table.fitness.get(unit.number, FIT)
     if fitness.shortfall is Shortfall.LINK:
         reason = f"Its virtual IP on {unit.label} is unreachable: {fitness.reason}."

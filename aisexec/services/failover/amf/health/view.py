@@ -187,3 +187,5 @@ class Verdict(NamedTuple):
     advice: Advice = NO_ADVICE
     since: float | None = None
     in_transition: bool = False
+    is_coming_up: bool = False
+    """True if the service is down, but only has to finish a start. That says nothing about the cause."""

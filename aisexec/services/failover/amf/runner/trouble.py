@@ -54,6 +54,8 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
             return TroubleReport(number, reason, is_unknown=True, cause=TroubleCause.PROMOTED_BY_HAND)
         return TroubleReport(number, reason, is_unknown=bool(reason), cause=failure_cause)
     if reason:
+        if unit.mode is Mode.RUN and not (is_held or failure_of(unit) or unit.is_recovering):
+            failure_cause = TroubleCause.NO_FAULT
         return TroubleReport(number, reason, has_failed=True, cause=failure_cause)
     if host.unfencing_problem and not unit.running:  # a takeover would fail
         return TroubleReport(number, f"the node is not unfenced: {host.unfencing_problem}", has_failed=True)
