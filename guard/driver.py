@@ -75,7 +75,8 @@ class Driver:
         self._guard = Guard(release, build())
         self._events: deque[Event] = deque()
         self._executives = Executives(loop, record.path, self._post)
-        self._kernel = Kernel(loop, self._post, record, cgroup, self._spared, self._guard.is_kept)
+        is_kept, is_awaited = self._guard.is_kept, self._guard.is_awaited
+        self._kernel = Kernel(loop, self._post, record, cgroup, self._spared, is_kept, is_awaited)
         self._handlers: dict[type, Callable[..., object]] = {
             **self._kernel.handlers,
             Send: lambda effect: self._executives.send(effect.report),

@@ -234,6 +234,11 @@ class Guard:
         resource = self.context.resources.get(number)
         return isinstance(resource, Processes) and resource.role in (Role.SERVICE, Role.ACTION)
 
+    def is_awaited(self, number: int) -> bool:
+        """Return True if a resource is a command that has to finish, or processes that are being stopped."""
+        resource = self.context.resources.get(number)
+        return isinstance(resource, Processes) and resource.is_awaited
+
     def record(self) -> Json:
         """Return what the next guard must release if this one is killed."""
         resources = records.for_crash(self.context.resources.values())

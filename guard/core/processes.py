@@ -122,6 +122,11 @@ class Processes(Resource):
         return self.role in (Role.SERVICE, Role.ACTION)
 
     @property
+    def is_awaited(self) -> bool:
+        is_command = self.role != Role.SERVICE and not self.is_resident
+        return self.state is RELEASING or (is_command and self.is_running)
+
+    @property
     def is_harmless(self) -> bool:
         """True for a command that starts nothing and needs no lease, such as a probe or a node check."""
         return self.role == Role.CHECK and not (self.is_leased or self.keeps)

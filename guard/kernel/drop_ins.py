@@ -123,7 +123,7 @@ class DropIns:
         self._has_asked = False
         """False while `_later_unit` is only a guess. The host's units then keep their present order."""
         self._left_out: set[str] = set()
-        """The host's units that are not ordered. A step's unit stays here until its stop has begun."""
+        """The host's units that are not ordered. A step's unit stays here until the next search."""
         self._must_ask = False
         """True if systemd is to be asked about TARGET before the next reload."""
         self._retry: Timer | None = None

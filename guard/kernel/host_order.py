@@ -1,21 +1,15 @@
 """Finds the host's units that must not be ordered before the daemon, and keeps the agents' target active.
 
-`DropIns` makes HOST_UNITS outlive the daemon. That order does harm in two cases:
-
-* The unit also comes after the daemon, as libvirt does through a remote mount that needs DLM. systemd would
-  break the cycle at shutdown by dropping any of its stop jobs.
-* The daemon waits for the stop of a step's unit, and that stop waits for the host's unit, as containerd's
-  does for Docker.
-
-A step's sockets and paths would wait for the daemon itself, which comes after all of them. So their stop
-jobs are told to ignore the order.
+`DropIns` makes HOST_UNITS outlive the daemon. That order does harm if the unit also comes after the daemon,
+as libvirt does through a remote mount that needs DLM. systemd would break the cycle at shutdown by dropping
+any of its stop jobs.
 
 Agents and operators add orders at any time, but each needs a reload of systemd. So a search follows it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -40,20 +34,11 @@ CHECK_INTERVAL: Final = 60.0
 GENERATED_UNITS: Final = Path("/run/systemd/generator")
 """systemd writes this directory again in every reload (systemd.generator(7))."""
 
-LIST_JOBS: Final = ("systemctl", "list-jobs", "--no-legend", "--full")
-SHOW_AGENTS_TARGET: Final = ("systemctl", "show", "--property=LoadState,ActiveState", AGENTS_TARGET)
+SHOW_AGENTS_TARGET: Final = ("systemctl", "show", "--property=LoadState,ActiveState,Job", AGENTS_TARGET)
 START_AGENTS_TARGET: Final = (
     "systemctl", "start", "--no-block", "--job-mode=ignore-dependencies", AGENTS_TARGET,
 )  # fmt: skip
 """Only an active target keeps its order. In this mode, it neither starts an engine nor waits for one."""
-
-STOP_UNORDERED: Final = ("systemctl", "stop", "--no-block", "--job-mode=ignore-dependencies", "--")
-"""systemd merges this job into the one that waits, which then runs at once."""
-
-_EARLY_TYPES: Final = (".socket", ".path")
-"""Units of these types come before basic.target by default (systemd.socket(5), systemd.path(5))."""
-_BOOT_STAGES: Final = ("local-fs.target", "sysinit.target", "basic.target")
-"""The daemon itself comes after these, so no order that is left out would let them stop earlier."""
 
 
 class HostOrder:
@@ -64,20 +49,12 @@ class HostOrder:
         self._runner = Runner(run)
         self._drop_ins = drop_ins
         self._log = log
-        self._stopping: set[str] = set()
-        """The units that the guard has begun to stop, until their jobs no longer wait for another."""
         self._reloaded_at = 0
         self._due_at = 0.0
         self._warnings: set[str] = set()
         """The last search's warnings. They are not repeated while they hold."""
         if drop_ins.daemon:
             loop.call_later(POLL_INTERVAL, self._look)
-
-    def on_stop(self, units: Iterable[str]) -> None:
-        """Note that the guard is about to wait for the stop of these units."""
-        if self._drop_ins.daemon:
-            self._stopping.update(units)
-            self._due_at = 0.0
 
     def _look(self) -> None:
         self._loop.call_later(POLL_INTERVAL, self._look)
@@ -92,33 +69,15 @@ class HostOrder:
     def _update(self) -> Procedure[None]:
         # Inactive units count too, because they can start without a reload.
         cycles = yield from units_after([self._drop_ins.daemon], lambda unit: unit != "shutdown.target")
-        awaited = yield from self._awaited_units()
-        if cycles is None or awaited is None or self._stopping:
-            self._due_at = min(self._due_at, now() + FAILURE_DELAY)
-        if cycles is None or awaited is None:
+        if cycles is None:
+            self._due_at = now() + FAILURE_DELAY
             return
-        self._drop_ins.leave_out([*cycles, *awaited])
+        self._drop_ins.leave_out(cycles)
         self._warn(cycles)
         shown = yield SHOW_AGENTS_TARGET
-        if {"LoadState": "loaded", "ActiveState": "inactive"} in parse_properties(shown.output):
+        # The start would merge into a job that Pacemaker has queued, and end that job's wait for storage.
+        if {"LoadState": "loaded", "ActiveState": "inactive", "Job": ""} in parse_properties(shown.output):
             yield START_AGENTS_TARGET
-
-    def _awaited_units(self) -> Procedure[Chains | None]:
-        """Release the sockets and paths. Return the other units whose stops wait, and those they wait for."""
-        begun = set(self._stopping)
-        if not begun:
-            return {}
-        listed = yield LIST_JOBS
-        if listed.status:
-            return None
-        jobs = (line.split() for line in listed.output.splitlines())
-        states = {words[1]: words[3] for words in jobs if len(words) == 4 and words[2] == "stop"}
-        waiting = {unit for unit in begun if states.get(unit) == "waiting"}
-        self._stopping -= begun - waiting
-        if "basic.target" in states and (early := {unit for unit in waiting if unit.endswith(_EARLY_TYPES)}):
-            waiting -= early
-            yield (*STOP_UNORDERED, *sorted(early))
-        return (yield from units_after(sorted(waiting), (states.keys() - set(_BOOT_STAGES)).__contains__))
 
     def _warn(self, cycles: Chains) -> None:
         chains = {chain for unit, chain in cycles.items() if host_unit(unit)}

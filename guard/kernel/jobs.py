@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -185,6 +185,12 @@ class Jobs:
                 pid for leftover in self._leftovers.get(resource, ()) for pid in cgroups.pids_in(leftover)
             )
             self._emit(ProcessesSeen(resource, "", describe(left) or "the children of aisexec-shim"))
+
+    def pids(self, is_meant: Callable[[int], bool]) -> Iterator[int]:
+        """Yield the processes of those resources for which `is_meant` returns True."""
+        for resource, job in self.by_resource.items():
+            if is_meant(resource):
+                yield from job.pids()
 
     def will_report(self, pid: int) -> bool:
         """Return True if `on_reaped` has yet to get a process that has exited."""

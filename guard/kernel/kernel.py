@@ -12,6 +12,7 @@ from aisexec_guard.core.processes import KILLED
 from aisexec_guard.core.unit_members import SHOW, SHOW_TIMEOUTS
 from aisexec_guard.core.unit_names import full_name, parse_command, unit_stopped_by
 from aisexec_guard.kernel.addresses import Addresses
+from aisexec_guard.kernel.blocked_stops import BlockedStops
 from aisexec_guard.kernel.drop_ins import DropIns
 from aisexec_guard.kernel.host_order import HostOrder
 from aisexec_guard.kernel.jobs import Emit, Job, Jobs, end_at_once
@@ -40,10 +41,12 @@ class Kernel:
         cgroup: str,
         spared: Callable[[], set[int]],
         is_kept: Callable[[int], bool],
+        is_awaited: Callable[[int], bool],
     ) -> None:
         """`spared` returns the processes that must survive even if they use a file system.
 
-        `is_kept` returns True for a resource whose processes may be a service's.
+        `is_kept` returns True for a resource whose processes may be a service's, and `is_awaited` for one
+        whose processes have to end.
         """
         self._emit = emit
         self.jobs = jobs = Jobs(loop, emit, record, cgroup)
@@ -56,7 +59,8 @@ class Kernel:
         self._unit_queries = [UnitQueries(loop, jobs, emit, prefix) for prefix in (SHOW, *SHOW_TIMEOUTS)]
         self._unit_watches = UnitWatches(systemd, self._report)
         unit_processes = UnitProcesses(lambda text: self._report(Notice(text)))
-        self._host_order = HostOrder(loop, jobs.spawn, drop_ins, lambda text: self._report(Notice(text)))
+        HostOrder(loop, jobs.spawn, drop_ins, lambda text: self._report(Notice(text)))
+        self._blocked_stops = BlockedStops(loop, jobs.spawn, drop_ins.daemon, partial(jobs.pids, is_awaited))
         if drop_ins.daemon:
             order = SessionOrder(jobs.spawn, drop_ins, lambda text: self._report(Notice(text)))
             LoginSessions(loop, jobs, unit_processes, order, is_kept)
@@ -112,9 +116,9 @@ class Kernel:
         if tuple(effect.argv[:2]) == ("systemctl", "stop"):
             units = {*map(full_name, effect.argv[2:])}
             self._unit_jobs.drop_queued_starts(units)
-            self._host_order.on_stop(units)
+            self._blocked_stops.on_stop(units)
         elif unit := unit_stopped_by(effect.argv):
-            self._host_order.on_stop([full_name(unit)])
+            self._blocked_stops.on_stop([full_name(unit)])
         command = None if effect.identity.user else parse_command(effect.argv)
         if command is None or not self._unit_jobs.begin(effect, command):
             spawn(effect)

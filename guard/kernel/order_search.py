@@ -67,16 +67,16 @@ def units_after(first: Iterable[str], is_followed: Callable[[str], bool]) -> Pro
             return None
         asked, units = units, []
         for unit, properties in zip(asked, parse_properties(shown.output), strict=False):
-            for alias in _names(properties.get("Names", "")):
+            for alias in split_names(properties.get("Names", "")):
                 chains.setdefault(alias, chains[unit])
-            for name in _names(properties.get("Before", "")):
+            for name in split_names(properties.get("Before", "")):
                 if name not in chains and is_followed(name):
                     chains[name] = (*chains[unit], name)
                     units.append(name)
     return chains
 
 
-def _names(value: str) -> list[str]:
+def split_names(value: str) -> list[str]:
     """Split a list of units. systemctl quotes a name that has a backslash."""
     return [shlex.split(word)[0] if word[0] == word[-1] == '"' else word for word in value.split()]
 

@@ -37,9 +37,12 @@ class Tree:
     def _processes(self) -> AbstractContextManager[list[ProcessHandle]]:
         return descendants(self.root, self.excluded)
 
-    def names(self) -> str:
+    def pids(self) -> list[int]:
         with self._processes() as found:
-            return describe(process.pid for process in found)
+            return [process.pid for process in found]
+
+    def names(self) -> str:
+        return describe(self.pids())
 
     def survivors(self) -> str:
         """Like `names`, without the processes that only wait to be reaped."""

@@ -12,6 +12,7 @@ import pytest
 
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for, released_package
+from tests.drop_in.readers import add_mirror
 from tests.drop_in.year.cluster import other
 from tests.drop_in.year.recipe import apply
 from tests.drop_in.year.servers import PAIR, TIMEOUT, Servers
@@ -40,6 +41,12 @@ tar -c -C /root/image . | ENGINE import --change 'CMD ["/bin/serve"]' - localhos
 ENGINE run --rm --network host localhost/shop /bin/busybox true
 """
 CONTAINER = "pgrep -f '^/bin/busybox sleep 9999'"
+WEB_IMAGE = """
+echo shop > /root/image/index.html
+printf '#!/bin/busybox sh\\n/bin/busybox httpd\\nexec /bin/serve\\n' > /root/image/bin/web
+chmod 755 /root/image/bin/web
+tar -c -C /root/image . | docker import --change 'CMD ["/bin/web"]' - localhost/shop
+"""
 
 SLOW_UNIT = "[Service]\nExecStart=/bin/sleep infinity\nExecStop=/bin/sleep 3\n"
 """As the last step, it gives systemd the time to stop whatever is not ordered."""
@@ -66,6 +73,22 @@ service guest {
 }
 """
 GUEST = "pgrep -f '^/usr/bin/qemu-system-x86_64 -name guest=guest'"
+
+HELPER = "[Unit]\nBefore=libvirtd.service\n[Service]\nRuntimeDirectory=%i\nExecStart=/bin/sleep infinity\n"
+CALLER = "[Service]\nExecStart=/bin/sleep infinity\nExecStop=/bin/systemctl stop helper@unit\n"
+CALLING_AGENT = """
+cd /usr/lib/ocf/resource.d/heartbeat
+sed '/^dummy_stop()/a systemctl -n0 stop helper@agent' Dummy > Caller
+chmod 755 Caller
+systemctl daemon-reload
+"""
+CALLERS = """\
+    agent = ocf:heartbeat:Caller
+    run = sh -c "systemctl start helper@command; while [ -d /run/command ]; do sleep 1; done"
+    stop = systemctl stop helper@command
+    unit = caller.service
+    unit = helper@step.service
+}"""
 
 # As GFS2 in fstab, with a stand-in for DLM.
 DLM = "[Unit]\nAfter=corosync.service\n[Service]\nExecStart=/bin/sleep infinity\n"
@@ -171,6 +194,7 @@ class Pair:
         assert not [unit for unit in needed if f"Stopping {unit}" in shutdown]
         see(self.machine, "aisctl status")
         assert old.call(self.find_process)[0] != 0
+        return shutdown
 
 
 @pytest.fixture
@@ -194,6 +218,19 @@ def test_container_of_the_manual_moves(new_pair, engine):
     pair = new_pair(*with_engine(engine))
     pair.start(pair.manual_example(engine), CONTAINER)
     pair.reboot(*NEEDED[engine])
+
+
+def test_compose_project_of_the_manual_moves(new_pair):
+    pair = new_pair(*with_engine("docker"))
+    files = manual_block(pair.servers, "amf", "compose up").replace("docker compose", "docker-compose")
+    for name in PAIR:
+        add_mirror(pair.servers[name], debian.downloaded("12", "containers", "docker-compose"))
+        for path, text in re.findall(r"^# (/.*)\n([^#]*)", files, re.MULTILINE):
+            write(pair.servers[name], path, text)
+    pair.run_on_both("apt-get install --yes --no-install-recommends docker-compose; systemctl daemon-reload")
+    pair.run_on_both(WEB_IMAGE)
+    pair.start(manual_block(pair.servers, "amf", "unit = shop\n"), CONTAINER)
+    pair.reboot(*NEEDED["docker"])
 
 
 @pytest.mark.parametrize("engine", NEEDED)
@@ -252,6 +289,19 @@ def test_guest_moves(new_pair):
     pair = new_pair("libvirt", prepare_libvirt)
     pair.start(GUEST_SERVICE, GUEST)
     pair.reboot("libvirt", "machine-qemu")
+
+
+def test_stop_that_calls_systemctl_does_not_wait_for_the_daemon(new_pair):
+    """The agent nfsserver stops rpc-gssd.service in this way, and libvirt comes after that unit."""
+    pair = new_pair("libvirt", prepare_libvirt)
+    for name in PAIR:
+        write(pair.servers[name], "/etc/systemd/system/helper@.service", HELPER)
+        write(pair.servers[name], "/etc/systemd/system/caller.service", CALLER)
+    pair.run_on_both(CALLING_AGENT)
+    pair.start(GUEST_SERVICE.replace("}", CALLERS), GUEST)
+    pair.machine.run("systemctl start helper@agent helper@unit helper@unasked")
+    shutdown = pair.reboot("libvirt", "machine-qemu", "helper@unasked")
+    assert set(re.findall(r"Stopped helper@(\w+)", shutdown)) == {"agent", "command", "unit", "step"}
 
 
 def test_remote_mount_after_the_daemon_gives_a_warning_and_no_cycle(new_pair):

@@ -1,4 +1,4 @@
-"""The guard leaves out an order of the host's units that would close a cycle, or block a step's stop."""
+"""The guard leaves out an order of the host's units that would close a cycle."""
 
 from types import SimpleNamespace
 
@@ -9,32 +9,26 @@ from aisexec_guard.kernel import host_order
 from aisexec_guard.kernel.drop_ins import AGENTS_TARGET, TARGET, host_unit
 from aisexec_guard.kernel.host_order import (
     CHECK_INTERVAL,
-    LIST_JOBS,
     POLL_INTERVAL,
     SHOW_AGENTS_TARGET,
     START_AGENTS_TARGET,
-    STOP_UNORDERED,
     HostOrder,
 )
 from aisexec_guard.kernel.order_search import FAILURE_DELAY, SHOW
 
 ORDERS = {
     "corosync.service": "shutdown.target multi-user.target",
-    "containerd.service": f"docker.service {TARGET}",
-    "firewalld.service": "docker.service libvirtd.service",
     "docker.service": TARGET,
     "remote-fs.target": "libvirtd.service",
     "libvirtd.service": f"{AGENTS_TARGET} {TARGET}",
     TARGET: "corosync.service",
-    "srv.mount": "local-fs.target",
-    "local-fs.target": "iscsid.service",
 }
 GFS2 = {"corosync.service": "dlm.service", "dlm.service": "mnt.mount", "mnt.mount": "remote-fs.target"}
 
 
 class Systemd:
     def __init__(self):
-        self.before, self.aliases, self.jobs = dict(ORDERS), {}, {}
+        self.before, self.aliases = dict(ORDERS), {}
         self.target = "LoadState=not-found\nActiveState=inactive"
         self.commands, self.lines, self.left_out = [], [], set()
         self.now, self.reloads, self.status = 0.0, 0, 0
@@ -50,9 +44,8 @@ class Systemd:
 
     def run(self, command, emit, output_max):
         self.commands.append(command.argv)
-        jobs = "\n".join(f"7 {unit} stop {state}" for unit, state in self.jobs.items())
         shown = "\n\n".join(map(self.show, command.argv[len(SHOW) :]))
-        output = {LIST_JOBS: jobs, SHOW_AGENTS_TARGET: self.target}.get(command.argv, shown)
+        output = self.target if command.argv == SHOW_AGENTS_TARGET else shown
         emit(Exited(command.resource, self.status, output))
 
     def after(self, seconds=POLL_INTERVAL):
@@ -110,39 +103,17 @@ def test_failed_search_changes_nothing_and_is_repeated(systemd):
     assert systemd.after(FAILURE_DELAY) == set()
 
 
-def test_only_the_units_for_which_a_steps_stop_waits_are_left_out(systemd):
-    systemd.jobs = dict.fromkeys(["firewalld.service", "docker.service", "iscsid.service"], "waiting")
-    assert systemd.after(CHECK_INTERVAL) == set()
-    systemd.order.on_stop(["firewalld.service"])
-    assert systemd.after() == {"docker.service"}
-    assert systemd.after(FAILURE_DELAY) == {"docker.service"}
-    systemd.jobs["firewalld.service"] = "running"
-    assert systemd.after(FAILURE_DELAY) == set()
-    assert not systemd.lines
-
-
-@pytest.mark.parametrize("is_shutdown", [True, False])
-def test_socket_of_a_step_does_not_wait_for_the_daemon_at_shutdown(systemd, is_shutdown):
-    systemd.jobs = dict.fromkeys(["db.socket", "db.service", "other.socket"], "waiting")
-    if is_shutdown:
-        systemd.jobs["basic.target"] = "waiting"
-    systemd.order.on_stop(["db.socket", "db.service"])
-    systemd.after()
-    stops = [argv for argv in systemd.commands if argv[1] == "stop"]
-    assert stops == ([(*STOP_UNORDERED, "db.socket")] if is_shutdown else [])
-
-
-def test_storage_stays_ordered_if_that_would_not_help_a_stop(systemd):
-    systemd.jobs = dict.fromkeys(["srv.mount", "local-fs.target", "iscsid.service"], "waiting")
-    systemd.order.on_stop(["srv.mount"])
-    assert systemd.after() == set()
-
-
 @pytest.mark.parametrize(
     ("load_state", "state", "is_started"),
     [("loaded", "inactive", True), ("loaded", "active", False), ("not-found", "inactive", False)],
 )
 def test_agents_target_is_started_once_it_is_installed(systemd, load_state, state, is_started):
-    systemd.target = f"LoadState={load_state}\nActiveState={state}"
+    systemd.target = f"LoadState={load_state}\nActiveState={state}\nJob="
     systemd.after_reload({})
     assert (START_AGENTS_TARGET in systemd.commands) == is_started
+
+
+def test_queued_start_of_the_agents_target_keeps_waiting_for_storage(systemd):
+    systemd.target = "LoadState=loaded\nActiveState=inactive\nJob=112"
+    systemd.after_reload({})
+    assert START_AGENTS_TARGET not in systemd.commands
