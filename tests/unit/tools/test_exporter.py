@@ -14,6 +14,7 @@ import threading
 import time
 import urllib.request
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
@@ -29,6 +30,7 @@ from aisexec_ipc.status.health import Notice, NoticeKind
 from aisexec_tools.common.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
 from aisexec_tools.monitoring.exporter import command as exporter
 from aisexec_tools.monitoring.exporter import document, page_data
+from aisexec_tools.monitoring.exporter.active import Active
 from aisexec_tools.monitoring.exporter.history import History
 from aisexec_tools.monitoring.exporter.metrics import FACTS, OTHERS, PROGRAMS_MAX, of_reading
 from aisexec_tools.monitoring.exporter.report import moment
@@ -469,6 +471,35 @@ def test_unknown_host_name_is_refused(serving, host: str, status: int) -> None:
     answer = connection.getresponse()
     assert answer.status == status
     assert (answer.read() == b"hello") == (status == 200)
+
+
+def ask(port: int, request: str) -> bytes:
+    with socket.create_connection(("127.0.0.1", port), timeout=10) as connection:
+        connection.sendall(f"{request}\r\n\r\n".encode())
+        return connection.makefile("rb").read()
+
+
+def test_only_the_answer_for_an_active_service_has_that_word(serving) -> None:
+    server, active = serving(), Active()
+    server.routes = {"/active/": active.answer}
+    active._thread = threading.current_thread()  # it must not connect
+    active._has_tried.set()
+    answers = [ask(server.server_port, "GET /active/web HTTP/1.0")]
+    active._on_notice(True, {"web": True, "db": False}, time.monotonic() + 3600, False)
+    assert ask(server.server_port, "GET /active/web HTTP/1.0").endswith(b"\r\n\r\nactive\n")
+    requests = ["GET /active/db", "GET /active/inactive", "GET /active", "PUT /active/web", "GET /active/ x"]
+    answers += [ask(server.server_port, f"{request} HTTP/1.0") for request in requests]
+    answers.append(ask(server.server_port, "GET /active/web HTTP/1.0\r\nHost: active.example"))
+    assert [int(answer.split()[1]) for answer in answers] == [503, 503, 404, 404, 501, 400, 403]
+    assert not [answer for answer in answers if b"active" in answer.lower()]
+
+
+def test_simultaneous_pollers_wait_in_the_backlog() -> None:
+    """The server accepts nothing here, so a connection beyond the backlog would never be established."""
+    with Server("127.0.0.1", 0, {}) as server, ExitStack() as stack:
+        address = "127.0.0.1", server.server_port
+        pollers = [stack.enter_context(socket.create_connection(address, timeout=5)) for _ in range(100)]
+        assert all(poller.getpeername() == address for poller in pollers)
 
 
 def test_configured_host_name_is_accepted_for_get_and_head(serving) -> None:

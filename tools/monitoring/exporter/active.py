@@ -51,7 +51,7 @@ class Active:
         self._survives_daemon = False
 
     def answer(self, request: Request) -> Answer:
-        """Answer a request for /active/SERVICE."""
+        """Answer a request for /active/SERVICE. Only a 200 has the word "active", which pollers match."""
         with self._lock:
             if self._thread.ident is None:
                 self._thread.start()
@@ -65,7 +65,7 @@ class Active:
                 return Answer(b"no such service in amf.conf\n", status=HTTPStatus.NOT_FOUND)
             if is_active and time.monotonic() < self._lease_end:
                 return Answer(b"active\n")
-        return Answer(b"not active on this node\n", status=HTTPStatus.SERVICE_UNAVAILABLE)
+        return Answer(b"not on this node\n", status=HTTPStatus.SERVICE_UNAVAILABLE)
 
     def _read_notices(self) -> bool:
         """Apply the notices that have arrived, without blocking. Return False if the connection has ended."""

@@ -17,6 +17,9 @@ from urllib.parse import unquote, urlsplit
 CONNECTIONS_MAX: Final = 100
 """Maximum number of simultaneous connections. Further ones are closed immediately."""
 
+BACKLOG: Final = 1024
+"""Connections that wait to be accepted. The kernel drops further ones, whose clients retry after a second."""
+
 TIMEOUT: Final = 15.0
 """Socket timeout in seconds, for reading a request and for writing to a stalled client."""
 
@@ -49,7 +52,7 @@ class Server(ThreadingHTTPServer):
     """An HTTP or HTTPS server. The constructor starts listening, and raises OSError if it cannot."""
 
     daemon_threads = True
-    request_queue_size = 32
+    request_queue_size = BACKLOG
 
     def __init__(
         self,
@@ -136,7 +139,7 @@ class Handler(BaseHTTPRequestHandler):
         path = ACTIVE if whole.startswith(ACTIVE) else whole
         answer = self.server.routes.get(path)
         if answer is None:
-            text = b"Not found. The available paths are /, /metrics and /active/SERVICE.\n"
+            text = b"Not found. aisexec-exporter(8) lists the paths.\n"
             self._send(Answer(text, status=HTTPStatus.NOT_FOUND))
         elif not self._has_known_host(path):
             text = (
@@ -146,6 +149,10 @@ class Handler(BaseHTTPRequestHandler):
             self._send(Answer(text, status=HTTPStatus.FORBIDDEN))
         else:
             self._send(answer(Request(unquote(whole.removeprefix(path)), self.headers.get("Accept", ""))))
+
+    def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:
+        """Refuse a request without quoting it, because a load balancer may look for the word "active"."""
+        super().send_error(code)
 
     def _has_known_host(self, path: str) -> bool:
         """Return True if the Host header is acceptable. This check prevents DNS rebinding attacks."""
