@@ -29,7 +29,8 @@ options:
   -r          set round robin real-time scheduling
   -P NUM      nice value -20..19, max or min; implies -p
   -l PIDFILE  pid file (default: /run/corosync.pid)
-  -v          print the version and exit
+  -v, --version
+              print the version and exit
 
 Environment:
   AISEXEC_HOSTNAME             find this node in the nodelist by this name
@@ -52,11 +53,11 @@ directory missing; 18 already running; others as in corosync.
 
 
 class Options:
-    """The options of corosync(8), --explain and --dev."""
+    """The options of corosync(8), --version, --explain and --dev."""
 
     def __init__(self, arguments: Sequence[str]) -> None:
         """Parse the arguments, or raise getopt.GetoptError. argparse would lock a megabyte of memory."""
-        found, rest = getopt.getopt(list(arguments), "hftprvc:P:l:", ["help", "explain", "dev"])
+        found, rest = getopt.getopt(list(arguments), "hftprvc:P:l:", ["help", "version", "explain", "dev"])
         given = dict(found)
         self.dev = "--dev" in given
         self.owner = 0
@@ -69,7 +70,7 @@ class Options:
         if rest:
             raise getopt.GetoptError(f"unrecognized arguments: {' '.join(rest)}")
         self.help = "-h" in given or "--help" in given
-        self.version = "-v" in given
+        self.version = "-v" in given or "--version" in given
         self.test = "-t" in given
         self.explain = "--explain" in given
         self.foreground = "-f" in given

@@ -111,7 +111,7 @@ def _without_secrets(name: str, text: str | None) -> str | None:
     if (data := as_bytes(text)) is None:
         return None
     if name == AMF_CONF:
-        return f"{REDACTED}\n{Redactor().amf_conf(data)}"
+        return f"{REDACTED}\n{Redactor(shows_checks=True).amf_conf(data)}"
     lines = Redactor().corosync_conf(data).strip().split("\n")
     return "".join(f"{line}\n" for line in (REDACTED, *lines) if line.strip() != "#")
 
@@ -123,7 +123,8 @@ def show(name: str | None) -> None:
     """Print corosync.conf and amf.conf, or one of them, as this node's daemon has loaded them.
 
     This needs root. As in `aisctl report`, comments are left out, and passwords, URLs and most arguments of
-    commands and agents are hidden. To change the configuration, edit a copy of the installed file instead.
+    commands and agents are hidden. The URL of a check is shown without its login and query. To change the
+    configuration, edit a copy of the installed file instead.
 
     A key that takes effect only at a restart is shown with its new value once the file has been reloaded.
     Values that were set with corosync-cmapctl are not shown.

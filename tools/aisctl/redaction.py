@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from aisexec.config.amf.grammar import Block, Item, parse
+from aisexec.config.amf.secrets import shown_url
 from aisexec.config.encoding import without_mark
 from aisexec.config.problems import Problems
 from aisexec.config.types.secret_names import SUSPECT_WORDS
@@ -68,7 +69,9 @@ _IN_LOGS: Final = (
 class Redactor:
     """Filters the configuration files first, and then other texts by what it has hidden in those."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, shows_checks: bool = False) -> None:
+        self._shows_checks = shows_checks
+        """True if the URLs of checks are shown as in the log. A report goes to strangers, and hides them."""
         self._secrets: set[str] = set()
         """The values that are named as secrets."""
         self._suspects: set[str] = set()
@@ -112,7 +115,9 @@ class Redactor:
                 yield from self._block(entry, indent + "    ")
                 yield f"{indent}}}"
             elif entry.value and _WORD.fullmatch(entry.key):
-                yield f"{indent}{entry.key} = {self._value(entry.key, entry.value)}"
+                value = self._value(entry.key, entry.value)
+                url = shown_url(block, entry) if self._shows_checks else ""
+                yield f"{indent}{entry.key} = {url or value}"
             else:
                 yield indent + self._invalid(f"{entry.key}={entry.value}".removesuffix("="))
 

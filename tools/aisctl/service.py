@@ -70,6 +70,8 @@ def list_() -> None:
 def show(service: str) -> None:
     """Show a service's health, and its role and steps on each of its nodes.
 
+    Root also sees the URLs of its checks and node checks, without their login and query.
+
     With --json, the result also has the distinguished names that AMF-aware applications use.
     """
     with connect() as amf:
@@ -79,8 +81,12 @@ def show(service: str) -> None:
         verdict for verdict in read_health().services if verdict.name in {row.label for row in instances}
     ]
     units = list(_units(rows, instances))
+    from aisexec_tools.aisctl.check_urls import check_urls  # only this command parses amf.conf
+
+    checks = check_urls(short_name(instances[0].of))
     if output.wants_json():
-        output.result({"services": [verdict.as_json() for verdict in health], "nodes": units})
+        verdicts = [verdict.as_json() for verdict in health]
+        output.result({"services": verdicts, "nodes": units, "checks": [one._asdict() for one in checks]})
         return
     table = [
         (
@@ -92,6 +98,7 @@ def show(service: str) -> None:
         for unit in units
     ]
     lines = output.table(("NODE", "ROLE", "STEPS", "NOTE"), table).split("\n")
+    lines += [""] * bool(checks) + [check.line for check in checks]
     if lags := [_lag_row(node, lag) for verdict in health for node, lag in verdict.lag.items()]:
         lines += ["", *output.table(("REPLICA", "RECEIVE LAG", "APPLY LAG"), lags).split("\n")]
     print_lines([*service_lines(health, time.time()), Line(""), *map(Line, lines)])

@@ -19,7 +19,10 @@ _OURS: Final[Mapping[str, Sequence[str]]] = {
     "service start SERVICE": ("resource enable", "service enable"),
     "service stop SERVICE": ("resource disable", "service disable"),
     "service restart SERVICE": ("resource restart", "rollout restart"),
-    "service move SERVICE NODE": ("resource move", "service migrate"),
+    "service move SERVICE NODE": (
+        "resource move", "service migrate",
+        "failover", "service failover", "switchover", "service switchover",
+    ),
     "service clear SERVICE": ("resource cleanup", "service cleanup"),
     "node list": ("get nodes", "member", "node status"),
     "node standby NODE": ("drain", "cordon", "node drain", "node cordon"),
@@ -41,10 +44,13 @@ _OURS: Final[Mapping[str, Sequence[str]]] = {
     "kv lease renew LEASE": ("lease keep-alive", "kv lease keep-alive"),
     "state backup FILE": ("snapshot", "kv snapshot"),
     "state restore FILE": ("snapshot restore",),
-}
+}  # fmt: skip
 
 FOREIGN: Final = {theirs: ours for ours, typed in _OURS.items() for theirs in typed}
-"""What users of pcs, kubectl and etcdctl type, and our command for it."""
+"""What users of pcs, patronictl, kubectl and etcdctl type, and our command for it."""
+
+SIMILARITY_MIN: Final = 0.75
+"""Two swapped letters in a word of four reach this. difflib's default also accepts unrelated words."""
 
 LOGS: Final = (
     "On the service's node, `journalctl -t SERVICE` shows the output of its programs, and"
@@ -65,7 +71,8 @@ def for_command(group: str, typed: Sequence[str], commands: Collection[str]) -> 
     found = [prefix + word] if word in own else []
     found = found or [words for words in below if words.endswith(f" {word}")]  # its group was left out
     found = found or [prefix + name for name in own if name.startswith(word) and word]
-    found = found or [prefix + name for name in get_close_matches(word, own, 1)]
+    alike = [name for name in own if name[0] == word[:1]]  # "export" is no typo of "report"
+    found = found or [prefix + name for name in get_close_matches(word, alike, 1, SIMILARITY_MIN)]
     names = " or ".join(f"`aisctl {words}`" for words in found)
     return f"Did you mean {names}?" if found else ""
 

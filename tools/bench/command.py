@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from aisexec.version import VERSION
 from aisexec_tools.bench.build import client_command
 from aisexec_tools.bench.calls import SERVICES, Sizes, listen_for_peer, measure_calls
 from aisexec_tools.bench.executives import Executive, choose, running
@@ -48,6 +49,7 @@ def process(text: str) -> str:
 def build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser("aisexec-bench", description=DESCRIPTION, epilog=EPILOG)
     add = parser.add_argument
+    add("--version", action="version", version=f"aisexec-bench {VERSION}")
     add(
         "service",
         nargs="?",

@@ -25,6 +25,7 @@ from functools import partial
 from pathlib import Path
 from types import FrameType
 
+from aisexec.version import VERSION
 from aisexec_tools.demo.history import check_histories
 from aisexec_tools.demo.namespaces import INSIDE, NoNamespacesError, mount_private_directories, run_inside
 from aisexec_tools.demo.node import ROOT, DemoNode
@@ -369,7 +370,9 @@ def run_where_possible() -> int:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run aisexec-demo and return its exit status."""
-    argparse.ArgumentParser("aisexec-demo", description=__doc__.split("\n", 1)[0]).parse_args(arguments)
+    parser = argparse.ArgumentParser("aisexec-demo", description=__doc__.split("\n", 1)[0])
+    parser.add_argument("--version", action="version", version=f"aisexec-demo {VERSION}")
+    parser.parse_args(arguments)
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, interrupted)
     try:

@@ -16,6 +16,7 @@ USAGE = """\
 usage: aisexec-pgcheck alive URL                    fail if Patroni hangs
        aisexec-pgcheck leader URL                   fail unless this node is Patroni's primary
        aisexec-pgcheck standby DIRECTORY [URL]      fail unless this node's PostgreSQL could take over
+       aisexec-pgcheck --version                    print the version
 
 URL is the local Patroni's REST API, such as http://127.0.0.1:8008. DIRECTORY is PostgreSQL's data directory.\
 """
@@ -96,6 +97,11 @@ def _test(arguments: list[str]) -> str:
 def main(arguments: list[str]) -> int:
     if "-h" in arguments or "--help" in arguments:
         print(USAGE)
+        return 0
+    if arguments == ["--version"]:
+        from aisexec.version import VERSION
+
+        print(f"aisexec-pgcheck {VERSION}")
         return 0
     try:
         problem = repeat(lambda: _test(arguments))

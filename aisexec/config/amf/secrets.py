@@ -6,10 +6,12 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from aisexec.config.amf.grammar import Block, code_of, parse
+from aisexec.config.amf.grammar import Block, Item, code_of, parse
+from aisexec.config.amf.url_checks import check_argv
 from aisexec.config.problems import Problems
 from aisexec.config.secrets import NOT_SHOWN
 from aisexec.config.types.secret_names import SECRET_NAME
+from aisexec.config.types.wrappers import url_of
 
 Span = tuple[int, int]
 
@@ -26,7 +28,7 @@ _UNNAMED: Final = tuple(
         re.compile,
         (
             r"://[^\s/:@]*:(\S+)@",
-            r"(?i)http://([^\s/:@]+)@",
+            r"(?i)https?://([^\s/:@]+)@",
             rf"(?i)\b(?:bearer|basic|authorization:)\s+(?!bearer\s|basic\s)({_WORD})",
             rf"(?<![\w-])-[pP](?!\s+(?:[-/]|\d{{1,5}}(?:[:.]\d{{1,5}})*(?:\s|$)))\s*({_WORD})",
             rf"\b(?:redis|valkey)-cli\s(?:.*?\s)?-a\s+({_WORD})",
@@ -60,6 +62,17 @@ def shown_lines(text: str) -> list[str]:
             shown += _shown(continued, is_in_alert=len(shown) + 1 in in_alerts)
             continued = []
     return shown
+
+
+def shown_url(block: Block, item: Item) -> str:
+    """Return the URL of a check without its login, parameters and query, or "" for any other line.
+
+    An invalid URL is not shown, because any part of it may be the password.
+    """
+    if (block.word, item.key) not in (("service", "check"), ("node_check", "run")):
+        return ""
+    url = url_of(check_argv(item, Problems()))
+    return re.split(r"[;?]", re.sub(r"://.*@", "://", url))[0]
 
 
 def _alert_lines(block: Block) -> Iterator[int]:

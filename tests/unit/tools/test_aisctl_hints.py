@@ -1,17 +1,21 @@
 """aisctl helps a user who has mistyped a command or finds nothing, and shows the configuration in force."""
 
 import json
+import subprocess
 import sys
 from contextlib import nullcontext
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from aisexec.services.configuration.distribution.messages import File, InUse, State
-from aisexec_tools.aisctl import config, lock, manual, output, queue
+from aisexec.version import VERSION
+from aisexec_tools.aisctl import check_urls, config, lock, manual, output, queue
 from aisexec_tools.aisctl.main import COMMANDS, main
 from aisexec_tools.aisctl.suggestions import FOREIGN
 from libais import errors
+from tests.harness.pages import ROOT
 
 pytestmark = pytest.mark.tier("test")
 
@@ -29,6 +33,8 @@ AMF = "alert = https://pager.example.com/hunter2\nservice web {\nrun = /bin/web\
         ("maint", "maintenance"),
         ("restart web", "service restart"),
         ("lease grant", "kv lease"),
+        ("ndoe list", "node"),
+        ("service stpo web", "service stop"),
     ],
 )
 def test_mistyped_command_gets_a_suggestion(capsys, typed, meant):
@@ -36,9 +42,30 @@ def test_mistyped_command_gets_a_suggestion(capsys, typed, meant):
     assert f"Did you mean `aisctl {meant}`?\n" in capsys.readouterr().err
 
 
-def test_unlike_word_gets_no_suggestion(capsys):
-    assert main(["node", "xyzzy"]) == output.USAGE
-    assert capsys.readouterr().err == "aisctl: No such command 'xyzzy'.\nSee `aisctl node --help`.\n"
+@pytest.mark.parametrize(
+    "typed", ["node xyzzy", "failback", "export", "reload", "restore-all", "service reload", "node reboot"]
+)
+def test_unlike_word_gets_no_suggestion(capsys, typed):
+    *group, word = typed.split()
+    assert main(typed.split()) == output.USAGE
+    command = " ".join(["aisctl", *group])
+    assert capsys.readouterr().err == f"aisctl: No such command {word!r}.\nSee `{command} --help`.\n"
+
+
+def test_failover_is_a_move(capsys):
+    assert main(["failover"]) == output.USAGE
+    assert "Use `aisctl service move SERVICE NODE`." in capsys.readouterr().err
+
+
+@pytest.mark.tier("ci")
+def test_each_command_of_ours_prints_its_version():
+    installed = Path(sys.executable).parent
+    pages = sorted((ROOT / "docs/man").glob("ais*.8"))
+    assert len(pages) > 8
+    for page in pages:
+        text = subprocess.check_output([installed / page.stem, "--version"], text=True, timeout=60)
+        assert text.startswith(page.stem)
+        assert VERSION in text
 
 
 def test_command_of_another_tool_is_refused_and_names_ours(capsys):
@@ -88,7 +115,8 @@ def daemon(monkeypatch, tmp_path):
                 (tmp_path / name).write_text(text)
         state = State(str(tmp_path / "corosync.conf"), files, "", (), (1,), "")
         answers = SimpleNamespace(state=lambda: state, in_use=lambda: InUse(None, uses_amf_conf))
-        monkeypatch.setattr(config, "Files", lambda **_: nullcontext(answers))
+        for module in (config, check_urls):
+            monkeypatch.setattr(module, "Files", lambda **_: nullcontext(answers))
 
     return start
 
@@ -105,6 +133,39 @@ def test_show_prints_the_loaded_files_without_secrets(daemon, tmp_path, capsys):
     document = capsys.readouterr().out
     assert all(one["text"] in f"{text}\n" for one in json.loads(document)["files"])
     assert "hunter" not in text + document
+
+
+@pytest.mark.parametrize(
+    ("url", "shown"),
+    [
+        ("http://localhost/health", "http://localhost/health"),
+        ("https://hunter1:hunter2@[::1]:8443/health?key=hunter3", "https://[::1]:8443/health"),
+        ("'HTTPS://hunter1@localhost?hunter2'", "https://localhost/"),
+        ("http://localhost/health;session=hunter1", "http://localhost/health"),
+        ("tcp://localhost:5432", "tcp://localhost:5432"),
+        ("http://hunter1:12/hunter2@localhost/", ""),
+        ("http://hunter1:hunter2 hunter3@localhost/", ""),
+        ("http://localhost/ hunter1", ""),
+        ("curl https://example.com/hunter1", ""),
+    ],
+)
+def test_url_of_a_check_is_shown_without_login_and_query(daemon, capsys, url, shown):
+    daemon(
+        f"node_check proxy {{\nrun = {url}\n}}\nnode_check other {{\nrun = tcp://other:1\n}}\n"
+        "alert pager {\nrun = https://example.com/hunter4\ncheck = https://example.com/hunter5\n}\n"
+        f"service web {{\nrun = https://example.com/hunter6\ncheck = {url}\nnode_checks = proxy\n}}\n"
+    )
+    assert main(["config", "show", "amf.conf"]) == output.OK
+    text = capsys.readouterr().out
+    assert "hunter" not in text
+    assert text.count(f" = {shown}\n") == 2 * bool(shown)
+    lines = [check.line for check in check_urls.check_urls("web")]
+    assert lines == [f"Check: {shown}", f"Node check proxy: {shown}"] * bool(shown)
+
+
+def test_checks_of_an_overruled_amf_conf_are_not_shown(daemon):
+    daemon("service web {\nrun = /bin/web\ncheck = http://localhost/\n}\n", uses_amf_conf=False)
+    assert check_urls.check_urls("web") == []
 
 
 def test_show_without_amf_conf(daemon, capsys):
