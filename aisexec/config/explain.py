@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence, Set
 
 from aisexec.config.amf.protection import manual_failovers, unprotected_services
-from aisexec.config.failover_report import ring_loss, ring_terms
+from aisexec.config.failover_report import detection_key, ring_loss, ring_terms
 from aisexec.config.load import Loaded, file_paths
 from aisexec.config.machine import harmless_mount_units
 from aisexec.config.model import Derived, Effective, Quorum
@@ -223,7 +223,7 @@ def _numbers(derived: Iterable[Derived]) -> list[str]:
 def _consequences(config: Effective) -> list[str]:
     totem, loss = config.totem, ring_loss(config)
     times, slowest = failover_times(loss), failover_times(loss._replace(early_token=0.0)).quorate
-    token, key = times.detected, "early_token" if loss.early_token else "token"
+    token, key = times.detected, detection_key(loss)
     terms = ring_terms(loss) + ", or the quorum device's vote" * (times.quorate > times.ring_formed)
     lines = [
         "Resulting behaviour with this node list:",

@@ -1,4 +1,4 @@
-"""The failover times of a configuration that is not running, for `aisexec --explain` and the import."""
+"""The failover times of a configuration that is not running, for `--explain`, previews and the import."""
 
 from __future__ import annotations
 
@@ -54,6 +54,11 @@ def fence_awaits_lease(config: Effective) -> bool:
     return bool(config.totem.lease) and not (config.quorum.two_node and len(config.nodes) == 2)
 
 
+def detection_key(loss: Loss) -> str:
+    """Return the key that decides when a silent node is detected."""
+    return "early_token" if loss.early_token else "token"
+
+
 def ring_terms(loss: Loss) -> str:
     """Return the timeouts after which the new ring forms, as a sum."""
     if not loss.early_token:
@@ -93,6 +98,18 @@ def takeover_report(
     harmless: Set[str] = frozenset(),
 ) -> list[str]:
     """Return the lines of `failover_report` for several nodes with a quorum provider."""
+    takeover = _takeover_loss(root, quorum, loss)
+    if takeover is None:
+        has_nodes = bool(root.one("nodelist").all("node"))
+        cause = f"with {' and '.join(quorum.proof_needed_by)}" if has_nodes else "without a nodelist"
+        return [f"{cause}, only after a shutdown, a fence or confirm-off"]
+    manual = [group.number for group in manual_failovers(root, quorum, cluster, harmless)]
+    lines = takeover_lines(takeover, cluster, describe, without_processes, manual)
+    return [*lines, "immediately if the node shuts down cleanly"]
+
+
+def _takeover_loss(root: Values, quorum: Quorum, loss: Loss) -> Loss | None:
+    """Return the loss with the waits for a fence or a watchdog, or None if no takeover follows by itself."""
     section, nodes = root.one("amf"), root.one("nodelist").all("node")
     is_pair = quorum.two_node and len(nodes) == 2
     needs_proof = bool(quorum.proof_needed_by) or not nodes
@@ -107,17 +124,49 @@ def takeover_report(
     self_fences = section.value("self_fence") == "yes"
     if needs_proof and (is_required or not by_time):
         if not any(cut_power):
-            cause = f"with {' and '.join(quorum.proof_needed_by)}" if nodes else "without a nodelist"
-            return [f"{cause}, only after a shutdown, a fence or confirm-off"]
+            return None
         delay = section.value("fence_delay") / 1000 if is_pair else 0.0
         loss = loss._replace(fence_delay=delay, awaits_lease=False)
     elif self_fences:
         loss = loss._replace(reset_time=RESET_FACTOR * root.one("resources").value("watchdog_timeout"))
     elif is_required:
         loss = loss._replace(fence_delay=0.0, awaits_lease=not all(cut_power))
-    manual = [group.number for group in manual_failovers(root, quorum, cluster, harmless)]
-    lines = takeover_lines(loss, cluster, describe, without_processes, manual)
-    return [*lines, "immediately if the node shuts down cleanly"]
+    return loss
+
+
+def failover_stages(root: Values, config: Effective) -> dict[str, str]:
+    """Return the time of each stage and the keys that decide it, for a service without stop timeouts."""
+    if len(config.nodes) == 1:
+        return {}
+    loss = ring_loss(config)._replace(fence_awaits_lease=fence_awaits_lease(config))
+    times = failover_times(loss)
+    takeover: Loss | None = loss._replace(awaits_lease=False)
+    if config.quorum.provider:
+        takeover = _takeover_loss(root, config.quorum, loss)
+    return {
+        "detection": f"{times.detected:.1f} s ({detection_key(loss)})",
+        "new membership": f"{times.quorate:.1f} s ({_quorum_terms(loss)})",
+        "latest takeover": f"{_time(takeover)} ({_takeover_terms(root, takeover)})" if takeover else "by hand",
+    }
+
+
+def _quorum_terms(loss: Loss) -> str:
+    times = failover_times(loss)
+    return "the quorum device's timeout" if times.quorate > times.ring_formed else ring_terms(loss)
+
+
+def _takeover_terms(root: Values, loss: Loss) -> str:
+    """Return the keys that decide when a service may start."""
+    without_lease = loss._replace(awaits_lease=False, fence_awaits_lease=False)
+    if failover_times(loss).released == failover_times(without_lease).released:
+        return _quorum_terms(loss) + ", fence_delay" * bool(loss.fence_delay)
+    is_chosen = loss.lease == root.one("totem").value("lease") / 1000  # one that is too short is raised
+    terms = "lease" if is_chosen else "a lease of token + consensus + 1 s"
+    return terms + ", watchdog_timeout" * bool(loss.reset_time)
+
+
+def _time(loss: Loss) -> str:
+    return f"{failover_times(loss).at_most:.1f} s{'' if loss.fence_delay is None else ' + fencing'}"
 
 
 def takeover_lines(
@@ -147,10 +196,9 @@ def _line(loss: Loss, names: list[str]) -> str:
     services = f"{', '.join(names[:NAMES_MAX])}{more}"
     if loss.stop_time == inf:
         return f"{services}: only after confirm-off, because no fence or watchdog protects the disk"
-    time = f"{failover_times(loss).at_most:.1f} s{'' if loss.fence_delay is None else ' + fencing'}"
     *others, last = _waits(loss)
     waits = f"{', '.join(others)} and {last}" if others else last
-    return f"{services}: at most {time} after a node fails, waiting for {waits}"
+    return f"{services}: at most {_time(loss)} after a node fails, waiting for {waits}"
 
 
 def _waits(loss: Loss) -> Iterator[str]:

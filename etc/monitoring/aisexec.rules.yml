@@ -265,7 +265,7 @@ groups:
           summary: "The daemon on {{ $labels.instance }} was not scheduled in time"
           description: >-
             The pause nearly caused a token timeout. The machine is overloaded, or is a virtual machine that was paused
-            or migrated. Reduce its load, or raise `totem.token`.
+            or migrated. Reduce its load, or raise `totem.early_token` if that is set, and otherwise `totem.token`.
 
       - alert: AisexecRetransmits
         expr: >-

@@ -8,6 +8,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -20,6 +21,7 @@ from tests.conftest import need
 from tests.harness.answers import Observer
 from tests.harness.cluster import Cluster
 from tests.harness.node import Node
+from tests.harness.pages import ROOT
 from tests.harness.shared.cluster.web_cluster import PORT, TIMEOUT, VIRTUAL, WEB
 from tests.harness.wait import wait_until
 
@@ -29,6 +31,7 @@ pytestmark = pytest.mark.timeout(300)
 AISCTL = Path(sys.executable).with_name("aisctl")
 DUMMY = Path("/usr/lib/ocf/resource.d/pacemaker/Dummy")
 UNKNOWN = 3
+PAUSE = 2.0
 SERVICE = f"service web {{\n    address = {VIRTUAL}/24\n    run = {WEB} serve {PORT}\n}}\n"
 
 
@@ -194,6 +197,44 @@ def test_six_commands_give_a_web_server_and_a_change_reaches_both_nodes(
     alpha.node.launch()
     wait_until(lambda: alpha.file("amf.conf") == SERVICE, 2 * TIMEOUT, alpha.node.output)
     assert alpha.file("amf.conf.previous") == changed
+
+
+@pytest.mark.tier("all")
+@pytest.mark.alone
+def test_advice_against_false_alarms_outlasts_a_pause(
+    lab: tuple[list[Server], Observer], tmp_path: Path
+) -> None:
+    servers, observer = lab
+    alpha, _, gamma = servers
+    draft = tmp_path / "draft.conf"
+    quick_start(servers, observer, draft)
+    first = alpha.file("corosync.conf")
+
+    def apply(text: str) -> str:
+        draft.write_text(text)
+        preview = alpha.run(AISCTL, "config", "diff", draft).stdout
+        alpha.aisctl("config", "apply", draft, "--yes")
+        alpha.aisctl("status", "--wait")
+        return " ".join(preview.split())
+
+    def ring() -> str:
+        report = alpha.run(sys.executable, "-m", "aisexec_tools.corosync.quorumtool", "-s").stdout
+        return re.findall(r"Ring ID: +(\S+)", report)[0]
+
+    def is_removed_by_a_pause() -> bool:
+        before = ring()
+        gamma.node.pause()
+        time.sleep(PAUSE)
+        gamma.node.resume()
+        alpha.wait_for_members(3)
+        alpha.aisctl("status", "--wait")
+        return ring() != before
+
+    assert "detection 0.7 s (early_token) 0.7 s (early_token)" in apply(first.replace(": 2500", ": 5000"))
+    assert is_removed_by_a_pause()
+    (advice,) = re.findall(r"`(early_token: \d+)`", (ROOT / "docs/operating/troubleshooting.md").read_text())
+    assert "0.7 s (early_token) 2.5 s (early_token)" in apply(first.replace("early_token: 700", advice))
+    assert not any(is_removed_by_a_pause() for _ in range(3))
 
 
 @pytest.mark.tier("all")

@@ -22,6 +22,7 @@ from aisexec.config.types.hazards import touched_services
 from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF, FILE_NAMES, ExecutiveOptions
 from aisexec.services.configuration.distribution.messages import Change, File, Outcome, Result, State
 from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.failover_preview import failover_preview
 from aisexec_tools.aisctl.files_client import Files
 from aisexec_tools.aisctl.output import CommandError
 
@@ -105,6 +106,8 @@ class Proposal:
         ]
         if own:
             yield "\n".join(["The nodes' files differ, so these keys change on some nodes only:", *own])
+        if COROSYNC_CONF in self.texts:
+            yield from filter(None, [failover_preview(self.state.path, dict(self.state.files), self.texts)])
         yield service_table(outcome) or "No service starts, stops or restarts."
 
 
