@@ -16,7 +16,8 @@ from aisexec.config.executive import executive_options
 from aisexec.config.explain import files_in_use
 from aisexec.config.keys import configuration_keys
 from aisexec.config.load import Loaded
-from aisexec.config.model import Effective
+from aisexec.config.model import Effective, System
+from aisexec.config.state_directory import mark_as_used
 from aisexec.diagnostics.blackbox import Blackbox
 from aisexec.diagnostics.log import Logger
 from aisexec.diagnostics.log_outputs import is_journal
@@ -161,7 +162,11 @@ def _serve(
 ) -> int:
     config = active.config
     with logging_disk_wait(config.system.state_dir, log_main):
-        state_dir = enter_state_directory(config.system.state_dir, creates=not config.nodes)
+        # The check of the configuration has refused a missing directory that must not be created.
+        is_default = config.system.state_dir == System().state_dir
+        state_dir = enter_state_directory(config.system.state_dir, creates=is_default or not config.nodes)
+        if is_default:
+            mark_as_used(config.system.state_dir, active.path)
         lock = NodeLock(state_dir)
         lock.acquire()
         # A daemon with private sockets runs beside the machine's own, and must not be mistaken for it.

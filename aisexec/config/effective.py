@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from dataclasses import replace
 from functools import partial
 
@@ -65,7 +67,7 @@ def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Pr
     quorum = derive_quorum(root, nodes, local, problems)
     check_expected_votes(root, nodes, problems)
     logging = derive_logging(root, machine, problems)
-    system = _system(root, machine, problems)
+    system = _system(root, loaded.path, machine, problems)
     network: Network | None = None
     if local is not None and knet:
         links = derive_knet(root, nodes, local, timing, crypto, machine, problems)
@@ -134,21 +136,23 @@ def _local_node(
     return next((node for node in nodes if node.position == position), None)
 
 
-def _system(root: Values, machine: Machine, problems: Problems) -> System:
+def _system(root: Values, main_file: str, machine: Machine, problems: Problems) -> System:
     section = root.one("system")
     state_dir = section.value("state_dir")
     if not section.given("state_dir") and machine.state_dir is not None:
         state_dir = machine.state_dir
     reason = machine.directory_problem(state_dir)
-    # OpenAIS ran without being installed, so its files may not count on the default directory.
-    creates_state_dir = not has_nodelist(root) and state_dir == System().state_dir
-    if reason and not creates_state_dir:
-        problems.error(
-            section.where_of("state_dir"),
-            f"cannot chdir to state directory {state_dir}: {reason}",
-            f"create it (mkdir -p {state_dir}) or write another state_dir in section system",
-            ExitCode.DIR_NOT_PRESENT,
-        )
+    advice = f"create it (mkdir -p {state_dir}) or write another state_dir in section system"
+    is_default = state_dir == System().state_dir
+    if is_default and not has_nodelist(root):
+        reason = ""  # OpenAIS ran without being installed, so its files may not count on the directory
+    elif is_default and reason == os.strerror(errno.ENOENT):
+        obstacle = machine.state_obstacle(state_dir, main_file)
+        reason = obstacle and f"{reason}, and it is not created: {obstacle}"
+        advice = f"mount its disk, or create it if this node has no state (mkdir -p {state_dir})"
+    if reason:
+        what = f"cannot chdir to state directory {state_dir}: {reason}"
+        problems.error(section.where_of("state_dir"), what, advice, ExitCode.DIR_NOT_PRESENT)
     priority = section.value("priority")
     return System(
         state_dir=state_dir,

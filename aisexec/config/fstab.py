@@ -79,6 +79,10 @@ class Fstab:
         direct = [entry for entry in own if entry.remedy]
         return direct or [entry for entry in at_boot if any(map(entry.requires, own))]
 
+    def directories(self) -> list[str]:
+        """Return the mount points of all lines."""
+        return [self._directory(entry.source) for entry in self._entries]
+
     def source_of_unit(self, unit: str) -> Source | None:
         """Return what a mount unit mounts, if systemd generates that unit from the file."""
         entry = self.entry_of_unit(unit)

@@ -19,6 +19,7 @@ from aisexec.config.fstab import Fstab
 from aisexec.config.keyfile import KeyFileError, exposure, read_key
 from aisexec.config.limits import KEY_SIZE_MIN
 from aisexec.config.resolver import IPAddress, Resolver
+from aisexec.config.state_directory import obstacles
 from aisexec.config.types.cluster import OCF_ROOT, Component
 from aisexec.config.types.disk_identity import DiskIdentity
 from aisexec.config.types.disks import Source
@@ -128,6 +129,8 @@ class Machine:
     interface_index: Callable[[str], int | None] = _no_index
     directory_problem: Callable[[str], str] = _no_problem
     """Returns why a directory cannot be entered, or ""."""
+    state_obstacle: Callable[[str, str], str] = lambda state_dir, main_file: ""
+    """Returns why the daemon must not create its default state directory, or ""."""
     command_problem: Callable[[str], str] = _no_problem
     """Returns why a program cannot be started, or ""."""
     describe_agent: Callable[[str], str] = _no_problem
@@ -300,6 +303,7 @@ def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] =
         reverse=reverse,
         interface_index=interface_index,
         directory_problem=directory_problem,
+        state_obstacle=state_obstacle,
         command_problem=cache(command_problem),
         account_problem=cache(account_problem),
         fstab=Fstab(),
@@ -441,6 +445,11 @@ def directory_problem(path: str) -> str:
         return getattr(error, "strerror", None) or str(error)
     os.close(descriptor)
     return "" if os.access(path, os.X_OK) else "Permission denied"
+
+
+def state_obstacle(state_dir: str, main_file: str) -> str:
+    """Return why the daemon must not create its default state directory if that is missing, or ""."""
+    return next(obstacles(state_dir, main_file, UnitDirectories(UNIT_FILES), _mount_points()), "")
 
 
 def describe_agent(program: str) -> str:

@@ -43,6 +43,10 @@ class UnitDirectories:
                     wanting.setdefault(unit, []).append(dependent)
         return wanting
 
+    def names(self) -> list[str]:
+        """Return the names of all entries of the directories."""
+        return list(self._paths)
+
     def has_file(self, unit: str) -> bool:
         """Return True if the unit or its template has a file."""
         return any(name in self._paths for name in _with_template(unit))

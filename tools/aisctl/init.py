@@ -14,7 +14,7 @@ import click
 from aisexec.config.effective import effective
 from aisexec.config.load import load
 from aisexec.config.machine import this_machine
-from aisexec.config.model import Effective
+from aisexec.config.model import Effective, System
 from aisexec.config.paths import config_path, new_key_path
 from aisexec.config.types.failover_time import Loss, failover_times
 from aisexec.config.types.options import COROSYNC_CONF
@@ -24,6 +24,7 @@ from aisexec.net.interfaces import interface_addresses
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.changing import unlabelled
 from aisexec_tools.aisctl.new_nodes import (
+    MOUNT_FIRST,
     NAME,
     NewNode,
     copy_commands,
@@ -31,6 +32,7 @@ from aisexec_tools.aisctl.new_nodes import (
     is_host,
     parse_node,
     start_commands,
+    state_commands,
 )
 from aisexec_tools.aisctl.output import CommandError
 
@@ -160,9 +162,12 @@ def init(
         )
         raise CommandError(f"{path} exists, and nothing was written\n{advice}")
     config = _validate(path, text, key)
-    os.makedirs(config.system.state_dir, 0o750, exist_ok=True)
     for target in (path, key_path):
         os.makedirs(os.path.dirname(target) or ".", exist_ok=True)
+    state_dir = config.system.state_dir
+    creation = state_commands(state_dir, path) if state_dir == System().state_dir else []
+    if not creation:  # otherwise the directory might hide a disk that is not mounted
+        os.makedirs(state_dir, 0o750, exist_ok=True)
     if key is not None:
         if os.path.exists(key_path):  # the new file inherits the mode, which must be private from the start
             os.chmod(key_path, 0o400)
@@ -181,6 +186,8 @@ def init(
         steps.append(
             (f"Install corosync-qnetd on {device} and corosync-qdevice on the nodes:", [certificates])
         )
+    if creation:
+        steps.append((f"{MOUNT_FIRST} Run this on each node:", creation))
     ports = "port 5405" if (links := len(nodes[0].addresses)) == 1 else f"ports 5405 to {5404 + links}"
     start = start_commands(has_device=device is not None)
     steps.append((f"Open UDP {ports} between the nodes, and run this on each:", start))

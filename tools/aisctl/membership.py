@@ -9,6 +9,7 @@ import click
 
 from aisexec.config.editing import CorosyncFile, EditError, add_node, remove_node, value_of, without_node
 from aisexec.config.load import file_paths
+from aisexec.config.model import System
 from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.changing import Proposal, confirm_and_apply
@@ -16,11 +17,13 @@ from aisexec_tools.aisctl.entities import Request, connect, require_quorum
 from aisexec_tools.aisctl.files_client import Files
 from aisexec_tools.aisctl.init import TIMING_COMMENT, timing, timing_note
 from aisexec_tools.aisctl.new_nodes import (
+    MOUNT_FIRST,
     NewNode,
     copy_commands,
     default_key_path,
     parse_node,
     start_commands,
+    state_commands,
 )
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.ranges import InRange
@@ -128,8 +131,10 @@ def add(word: str, nodeid: int | None) -> int:
     needs = f"{node.name} needs these scripts, which the configuration names: {', '.join(scripts)}"
     steps = [needs] if scripts else []
     steps += [f"Install aisexec and the services' programs on {node.name}, and copy the files to it:"]
-    start = start_commands()
-    steps += [*_indented(copies), f"Then run this on {node.name}:", *_indented(start)]
+    creation = state_commands(file.value("system", "state_dir") or System().state_dir, state.path)
+    start = [*creation, *start_commands()]
+    steps += [*_indented(copies), *[MOUNT_FIRST] * bool(creation)]
+    steps += [f"Then run this on {node.name}:", *_indented(start)]
     if keys := _missing_timing(file):
         steps += [
             "",

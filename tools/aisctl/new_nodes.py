@@ -12,12 +12,15 @@ from typing import Final, NamedTuple
 
 import click
 
-from aisexec.config.machine import KEY_VARIABLES, UNIT_FILES
+from aisexec.config.machine import KEY_VARIABLES, UNIT_FILES, state_obstacle
+from aisexec.config.model import System
 from aisexec.config.paths import DEFAULT_PATH, config_path, key_path
 from aisexec.config.unit_directories import UnitDirectories
 
 NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,252}", re.ASCII)
 """The names of nodes, hosts and clusters that need no quoting in a configuration file or a shell."""
+
+MOUNT_FIRST: Final = "If the state directory belongs on a disk of its own, mount that disk first."
 
 
 class NewNode(NamedTuple):
@@ -65,9 +68,20 @@ def start_commands(*, has_device: bool = False) -> list[str]:
     pip installs no systemd unit, and a corosync.service beside it may be that of corosync itself.
     """
     device = ["corosync-qdevice"] if has_device else []
-    if "aisexec" not in UnitDirectories(UNIT_FILES).text("corosync.service"):
+    if not _has_unit():
         return ["aisexec", *device]
     return [" ".join(["systemctl enable --now corosync", *device])]
+
+
+def _has_unit() -> bool:
+    return "aisexec" in UnitDirectories(UNIT_FILES).text("corosync.service")
+
+
+def state_commands(state_dir: str, main_file: str) -> list[str]:
+    """Return the command that creates the state directory, unless a node like this one does that itself."""
+    if state_dir == System().state_dir and (_has_unit() or not state_obstacle(state_dir, main_file)):
+        return []
+    return [shlex.join(["mkdir", "-p", "-m", "750", state_dir])]
 
 
 def copy_commands(paths: Sequence[str], node: NewNode) -> list[str]:
