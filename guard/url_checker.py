@@ -4,7 +4,10 @@ The guard enforces the timeout by killing this process, so a lookup or a connect
 behind. A slow test prints what it waits for, which then explains the timeout. No output has the URL's login
 or query, or any text from the server.
 
-It must start quickly and stay small, so it imports nothing that loads `re`, `enum` or `typing`.
+The first status decides within the timeout. Reading the body and following a redirect get only a share of
+the time that is then left, and running out of it fails no test.
+
+It must start quickly and stay small, so only https:// imports anything that loads `re`, `enum` or `typing`.
 """
 
 import _socket
@@ -13,9 +16,15 @@ import os
 import select
 import sys
 import time
-from binascii import b2a_base64
 
 from aisexec_guard.repeating import repeat
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import ssl
+
+Address = tuple[int, tuple[object, ...]]
+"""An address family, and an address in it."""
 
 ADDRESSES_MAX = 16
 """The most addresses of a name that are tried."""
@@ -23,8 +32,10 @@ NEXT_ADDRESS_DELAY = 0.25
 """The seconds after which the next address is tried as well, as in RFC 8305."""
 HEADERS_MAX = 64 * 1024
 """The most bytes in the headers of an answer, together with those of its interim answers."""
-BODY_TIME_MAX = 0.1
-"""The most seconds for which a body is read. Servers log an error if a client leaves it unread."""
+BODY_MAX = 16 * 1024 * 1024
+"""The most bytes of a body that are read. Servers log an error if a client leaves it unread."""
+EXTRA_TIME_SHARE = 1 / 3
+"""The share of the remaining time for bodies and a redirect. Under an old guard, half may be used up."""
 SHOWN_MAX = 120
 """The most characters of the URL in a problem, which the daemon must not have to shorten."""
 PROGRESS_INTERVAL = 0.02
@@ -37,15 +48,25 @@ class CheckError(Exception):
 class UrlChecker:
     """Tests a URL that the parser of amf.conf has accepted. Each test looks the host up again."""
 
-    def __init__(self, url: str, timeout: float) -> None:
+    def __init__(self, check: str, timeout: float) -> None:
+        """`check` is the URL, which a name for the Host header and a space may precede."""
+        name, _, url = check.rpartition(" ")
         scheme, _, rest = url.partition("://")
         login, _, rest = rest.rpartition("@")
-        authority, _, target = rest.partition("/")
+        authority, slash, target = rest.partition("/")
         has_port = ":" in authority.rpartition("]")[2]
-        host, port = authority.rsplit(":", 1) if has_port else (authority, "80")
+        default_port = "443" if scheme == "https" else "80"
+        host, port = authority.rsplit(":", 1) if has_port else (authority, default_port)
         self._host, self._port = host.strip("[]").encode(), int(port)
         self._shown = f"{scheme}://{rest.partition('?')[0]}"[:SHOWN_MAX]
-        self._request = _request(authority, target, login) if scheme == "http" else b""
+        self._target = slash + target
+        """The path and the query, or "" for tcp://."""
+        self._headers = _headers(name or authority, login)
+        self._tls = _tls_context() if scheme == "https" else None
+        self._tls_name = (name or host).strip("[].").encode()
+        servers = [name or authority, f"{name or host}:{port}"] + [name or host] * (port == default_port)
+        self._origins = ["", *(f"{scheme}://{server}".lower() for server in servers)]
+        """What may precede the path in a redirect that stays on this server."""
         self._timeout = timeout
         self._awaited = self._problem = ""
 
@@ -73,35 +94,91 @@ class UrlChecker:
         running.release()
 
     def _ask(self) -> None:
+        timeout_at = time.monotonic() + self._timeout
         self._awaited = "its address from the name service"
         found = _socket.getaddrinfo(self._host, self._port, 0, _socket.SOCK_STREAM)
         self._awaited = "a connection"
-        connection = _connect([(family, address) for family, _, _, _, address in found[:ADDRESSES_MAX]])
+        connection, address = _connect([(one[0], one[4]) for one in found[:ADDRESSES_MAX]])
+        if not self._target:
+            connection.close()
+            return
+        status, location, deadline = self._get(connection, self._target, timeout_at, None)
+        if not 200 <= status <= 399:
+            raise CheckError(f"answered with status {status}")
+        if status >= 300 and (target := self._target_to_follow(location)):
+            try:
+                status = self._get(_connect([address], deadline)[0], target, timeout_at, deadline)[0]
+            except (OSError, CheckError):  # the server has answered once, so only a clear error counts
+                return
+            if status >= 500:
+                change = "with" if len(target) > len(self._target) else "without"
+                raise CheckError(f"redirected to its path {change} a final /, which has status {status}")
+
+    def _get(
+        self, connection: _socket.socket, target: str, timeout_at: float, deadline: float | None
+    ) -> tuple[int, str, float]:
+        """Send a request and close the connection. Return the status, the Location and the deadline."""
         try:
-            if self._request:
-                self._awaited = "an answer"
-                connection.setblocking(True)
-                connection.sendall(self._request)
-                status = _read_status(connection)
-                _discard_body(connection, min(BODY_TIME_MAX, self._timeout / 10))
-                if not 200 <= status <= 399:
-                    raise CheckError(f"answered with status {status}")
+            if self._tls is not None:
+                self._awaited = "a TLS session"
+                connection.settimeout(_time_left(deadline))
+                connection = self._tls.wrap_socket(connection, server_hostname=self._tls_name)  # type: ignore[arg-type]
+            self._awaited = "an answer"
+            connection.settimeout(_time_left(deadline))
+            connection.sendall(f"GET {target} HTTP/1.1\r\n{self._headers}".encode())
+            status, head, body_bytes = _read_head(connection, deadline)
+            now = time.monotonic()
+            deadline = deadline or now + (timeout_at - now) * EXTRA_TIME_SHARE
+            length = "0" if status in (204, 304) else _header(head, "content-length")[:20]
+            expected = int(length) if length.isdecimal() else BODY_MAX
+            _discard_body(connection, min(expected, BODY_MAX) - body_bytes, deadline)
+            return status, _header(head, "location"), deadline
         finally:
             connection.close()
 
+    def _target_to_follow(self, location: str) -> str:
+        """Return the target of a redirect that only adds or removes the path's final slash, or else ""."""
+        path, mark, query = self._target.partition("?")
+        other = path[:-1] if path.endswith("/") else f"{path}/"
+        target = other + mark + query
+        is_absolute = location.endswith(target) and location.removesuffix(target).lower() in self._origins
+        is_relative = not path.endswith("/") and location == target[path.rindex("/") + 1 :]
+        return target if other and (is_absolute or is_relative) else ""
 
-def _request(authority: str, target: str, login: str) -> bytes:
-    lines = [f"GET /{target} HTTP/1.1", f"Host: {authority}", "User-Agent: aisexec", "Accept: */*"]
+
+def _tls_context() -> "ssl.SSLContext":
+    import ssl
+
+    # The check asks whether this server answers. An expired certificate would fail it on every node.
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context
+
+
+def _headers(host: str, login: str) -> str:
+    lines = [f"Host: {host}", "User-Agent: aisexec", "Accept: */*"]
     if login:
+        from binascii import b2a_base64  # imported late, because it loads zlib
+
         plain, *escaped = (login if ":" in login else f"{login}:").split("%")
         decoded = plain.encode() + b"".join(bytes.fromhex(part[:2]) + part[2:].encode() for part in escaped)
         lines.append(f"Authorization: Basic {b2a_base64(decoded, newline=False).decode()}")
-    return "\r\n".join([*lines, "Connection: close", "", ""]).encode()
+    return "\r\n".join([*lines, "Connection: close", "", ""])
 
 
-def _connect(addresses: "list[tuple[int, tuple[object, ...]]]") -> _socket.socket:
-    """Return a connection to the first address that accepts one. Raises OSError if none does."""
-    attempts: dict[int, _socket.socket] = {}
+def _time_left(deadline: float | None) -> float | None:
+    """Return the timeout for the next wait. Raises TimeoutError after the deadline."""
+    if deadline is None:
+        return None
+    if (left := deadline - time.monotonic()) <= 0:
+        raise TimeoutError
+    return left
+
+
+def _connect(addresses: list[Address], deadline: float | None = None) -> tuple[_socket.socket, Address]:
+    """Return a connection to the first address that accepts one, and that address. Raises OSError."""
+    attempts: dict[int, tuple[_socket.socket, Address]] = {}
     errors = []
     try:
         while addresses or attempts:
@@ -115,48 +192,56 @@ def _connect(addresses: "list[tuple[int, tuple[object, ...]]]") -> _socket.socke
                 except OSError as error:
                     errors.append(error)
                     continue
-                attempts[attempt.fileno()] = attempt
-            for fd in select.select([], list(attempts), [], NEXT_ADDRESS_DELAY if addresses else None)[1]:
-                if not (code := attempts[fd].getsockopt(_socket.SOL_SOCKET, _socket.SO_ERROR)):
+                attempts[attempt.fileno()] = attempt, (family, address)
+            wait = NEXT_ADDRESS_DELAY if addresses else _time_left(deadline)
+            for fd in select.select([], list(attempts), [], wait)[1]:
+                if not (code := attempts[fd][0].getsockopt(_socket.SOL_SOCKET, _socket.SO_ERROR)):
                     return attempts.pop(fd)
                 errors.append(OSError(code, os.strerror(code)))
-                attempts.pop(fd).close()
+                attempts.pop(fd)[0].close()
     finally:
-        for attempt in attempts.values():
+        for attempt, _ in attempts.values():
             attempt.close()
     # A refusal says more than the error of an address family that this node does not use.
     raise max(errors, key=lambda error: (isinstance(error, ConnectionError), error.errno))
 
 
-def _read_status(connection: _socket.socket) -> int:
-    """Read the headers of the final answer, and return its status."""
+def _read_head(connection: _socket.socket, deadline: float | None) -> tuple[int, str, int]:
+    """Read the headers of the final answer. Return its status, its headers and the bytes read beyond them."""
     unread, size = b"", 0
     while True:
-        head, is_complete, rest = unread.partition(b"\n\n")
+        head, is_complete, rest = min(unread.partition(b"\n\n"), unread.partition(b"\n\r\n"))
         code = b"".join(head.split(None, 2)[1:2])
         is_malformed = is_complete and not (len(code) == 3 and code.isdigit())
-        if is_malformed or not b"HTTP/".startswith(unread[:5]):
+        if is_malformed or not b"HTTP/".startswith(unread.lstrip(b"\r")[:5]):
             raise CheckError("answered with something other than HTTP")
         if is_complete and (code == b"101" or not code.startswith(b"1")):
-            return int(code)
+            return int(code), head.decode("latin-1"), len(rest)
         if is_complete:
             unread = rest
         elif size >= HEADERS_MAX:
             raise CheckError(f"sent more than HEADERS_MAX ({HEADERS_MAX} bytes) of headers")
-        elif data := connection.recv(HEADERS_MAX - size):
-            unread += data.replace(b"\r", b"")
+        elif data := _receive(connection, HEADERS_MAX - size, deadline):
+            unread += data
             size += len(data)
         else:
             raise CheckError("closed the connection without a complete answer")
 
 
-def _discard_body(connection: _socket.socket, seconds: float) -> None:
-    deadline = time.monotonic() + seconds
+def _header(head: str, name: str) -> str:
+    fields = (line.partition(":") for line in head.split("\n"))
+    return next((value.strip() for key, _, value in fields if key.lower() == name), "")
+
+
+def _receive(connection: _socket.socket, most: int, deadline: float | None) -> bytes:
+    connection.settimeout(_time_left(deadline))
+    return connection.recv(most)
+
+
+def _discard_body(connection: _socket.socket, most: int, deadline: float) -> None:
     try:
-        while (left := deadline - time.monotonic()) > 0:
-            connection.settimeout(left)
-            if not connection.recv(HEADERS_MAX):
-                return
+        while most > 0 and (data := _receive(connection, HEADERS_MAX, deadline)):
+            most -= len(data)
     except OSError:  # the status has decided
         pass
 

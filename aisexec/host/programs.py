@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import Final, Protocol
 
 from aisexec.config.types.cluster import DLM_AGENT
-from aisexec.config.types.wrappers import ASK_URL, without_wrappers
+from aisexec.config.types.wrappers import URL_CHECKER_FALLBACK, without_wrappers
 from aisexec.host.guard_files import NoteFile, name_of, record_of
 from aisexec.host.kept_clients import KeptClients
 from aisexec.host.watchers import READ, WRITE, Loop
@@ -409,7 +409,7 @@ class GuardedPrograms(GuardRequests):
         if tuple(argv[:1]) == (protocol.PINGER,):
             return launch("pinger", *argv[1:])
         if tuple(argv[:1]) == (protocol.URL_CHECKER,):
-            return launch_or(ASK_URL, "url_checker", *argv[1:])
+            return launch_or((*URL_CHECKER_FALLBACK, *argv[1:]), "url_checker", *argv[1:])
         if tuple(argv[:1]) == (UNMOUNTER,):
             return launch("unmounter", *argv[1:])
         return [str(AGENTS_COMMANDS / "aisexec-dlm") if word == DLM_AGENT else word for word in argv]

@@ -56,8 +56,50 @@ if url.scheme == "http":
 ASK_URL: Final = ("python3", "-I", "-S", "-c", _ASK_URL_ONCE)
 """A prefix for the URL of a check. It is part of the configuration digest, so it must not change.
 
-The name for the Host header, if the check has one, precedes the URL in the same argument, with a space.
+It only marks the check, and is never run. The name for the Host header, if the check has one, precedes the
+URL in the same argument, with a space. Release 2.1.0 then tests only the connection.
 """
+
+_ASK_WITHOUT_AISEXEC: Final = """\
+import base64, http.client, signal, sys, time, urllib.parse as parse
+timeout_at = time.monotonic() + float(sys.argv[1])
+name, _, text = input().rpartition(" ")
+url = parse.urlsplit(text)
+port = url.port or (443 if url.scheme == "https" else 80)
+headers = {"Host": name or url.netloc.rpartition("@")[2]}
+if "@" in url.netloc:
+    login = parse.unquote_to_bytes(f"{url.username}:{url.password or ''}")
+    headers["Authorization"] = b"Basic " + base64.b64encode(login)
+def get(host, path):
+    server = http.client.HTTPConnection(host, port)
+    server.connect()
+    if url.scheme == "tcp":
+        sys.exit()
+    host = server.sock.getpeername()[0]
+    if url.scheme == "https":
+        tls = http.client.ssl._create_unverified_context()
+        server.sock = tls.wrap_socket(server.sock, server_hostname=name or url.hostname)
+    server.request("GET", path + "?" * bool(url.query) + url.query, headers=headers)
+    return host, server.getresponse()
+host, answer = get(url.hostname, url.path)
+problem = f"the server answered with status {answer.status}" * (answer.status >= 400)
+signal.signal(signal.SIGALRM, lambda *_: sys.exit(problem or 0))
+signal.setitimer(signal.ITIMER_REAL, max(0.001, (timeout_at - time.monotonic()) / 3))
+try:
+    answer.read(1 << 24)
+    path = url.path[:-1] if url.path.endswith("/") else url.path + "/"
+    to = parse.urlsplit(parse.urljoin(text, answer.getheader("Location", "")))
+    is_here = to.hostname in (name.lower(), url.hostname) and to.port in (None, port)
+    if answer.status // 100 == 3 and is_here and (to.scheme, to[2:4]) == (url.scheme, (path, url.query)):
+        answer = get(host, path or "/")[1]
+        problem = f"the server answered with status {answer.status}" * (answer.status >= 500)
+        answer.read(1 << 24)
+finally:
+    signal.setitimer(signal.ITIMER_REAL, 0)
+    sys.exit(problem or 0)
+"""
+URL_CHECKER_FALLBACK: Final = ("python3", "-I", "-S", "-c", _ASK_WITHOUT_AISEXEC)
+"""Runs where guard/url_checker.py cannot, with the same argument and input."""
 
 
 def url_of(argv: tuple[str, ...]) -> str:
