@@ -175,3 +175,13 @@ def test_resident_url_check_reports_its_recovery():
     assert state(cluster) == ("degraded", "alpha")
     cluster.pass_time(5)
     assert (state(cluster), stops(cluster)) == (("healthy", "alpha"), 0)
+
+
+def test_history_has_a_line_for_each_new_answer_to_a_reporting_url_check(commands):
+    cluster = begun(STEPS["run"], "check = http://localhost/", "check_timeout = 2s", REPORT, "every = 1s")
+    cluster.node("alpha").guard.inject("ill", "web", 3)
+    for answer in "status 502", "status 500":
+        commands["2.0"] = 0.01, 1, answer  # the checker's last argument is its timeout
+        cluster.pass_time(5)
+    outputs = [event.output for event in cluster.read_events("web") if event.action == "check"]
+    assert outputs[-2:] == ["status 502", "status 500"]

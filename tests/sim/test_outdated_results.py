@@ -14,8 +14,11 @@ from aisexec_tools.sim.guard.kernel import FakeKernel
 from tests.harness.failover import Failover
 from tests.harness.pages import ROOT
 from tests.harness.shared.sim.amf_role_checks import ELECTED, elect, health, led_by_beta, two_servers
+from tests.harness.shared.sim.event_history import commands
 from tests.harness.shared.sim.nodes import software
 from tests.harness.shared.sim.records import starts
+
+__all__ = ["commands"]
 
 (PUBLIC,) = re.findall(r"node_check public \{[^}]*\}\n", (ROOT / "docs/operating/patroni.md").read_text())
 SERVICE = "service db {\n run = /bin/db\n node_checks = public\n %s\n}\n"
@@ -131,8 +134,12 @@ def test_former_leaders_hung_check_delays_no_failover(line, monkeypatch):
     assert cluster.wait(lambda: "beta" in cluster.running("app"), 20)
 
 
-@pytest.mark.parametrize("check", ["", "check = /bin/answers"])
-def test_killed_unit_restarts_without_dbus(check, monkeypatch):
+REPORTING = "check = /bin/fails\n if_check_fails = report"
+
+
+@pytest.mark.parametrize("check", ["", "check = /bin/answers", REPORTING])
+def test_killed_unit_restarts_without_dbus(check, monkeypatch, commands):
+    commands["/bin/fails"] = 0.01, 1, ""
     observe = FakeKernel._observe
 
     def fail_to_connect(kernel, number):

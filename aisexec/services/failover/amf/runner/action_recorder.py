@@ -53,7 +53,7 @@ from aisexec.services.history.entries import RUN, Entry, Running
 from aisexec.services.history.limits import RUNNING_ACTIONS_MAX
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 from aisexec_guard.check_protocol import RESIDENT
-from aisexec_guard.protocol import UNMOUNTED_FOR_DISK
+from aisexec_guard.protocol import UNMOUNTED_FOR_DISK, URL_CHECKER
 from aisexec_ipc.history import EventKind
 from aisexec_ipc.status.events import KILLED, REMOVED_MOUNT
 from aisexec_ipc.status.health import EXTENDED_START, REPEATED_CHECK
@@ -258,6 +258,8 @@ class ActionRecorder:
             self._first_checks.pop(name, None)
         if action.name in (CHECK, PROBE):
             outcome = f"{result.status} {result.timed_out}" if has_failed else ""
+            if outcome and action.argv[:1] == (URL_CHECKER,):  # its exit status is the same for all causes
+                outcome += result.output
             before = self._abnormal.pop((name, action.name), "")
             if outcome:
                 self._abnormal[name, action.name] = outcome
