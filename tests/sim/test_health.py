@@ -51,6 +51,7 @@ def status(capsys, monkeypatch):
     def run(cluster, at="alpha", words="status"):
         amf = SimpleNamespace(entities=lambda **_: cluster.rows(at=at), health=lambda **_: cluster.health(at))
         monkeypatch.setattr("libais.amf_admin.Handle", lambda **_: nullcontext(amf))
+        monkeypatch.setattr("aisexec_tools.aisctl.check_urls._text_in_use", bytes)
         return main(words.split()), capsys.readouterr().out
 
     return run

@@ -107,6 +107,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     # The demo starts daemons, too.
     "aisexec_tools.demo": {
         "aisexec.config", "aisexec_ipc.addresses", "libais", "aisexec_tools.lab", "aisexec_tools.testing",
+        "aisexec.version",
     },
     # The gateway passes many calls at once to the daemon, without the client library's layers.
     "aisexec_tools.gateway": {
@@ -136,7 +137,10 @@ MAY_IMPORT: dict[str, set[str]] = {
             "aisexec.config.types.options", "aisexec_ipc.layouts", "libais", "aisexec_tools.aisctl",
             "aisexec_tools.common.amf.fence_commands",  # to test the fence devices that they change
         }
-        for name in ("changing", "config", "files_client", "init", "membership", "new_nodes", "scripts")
+        for name in (
+            "changing", "config", "failover_preview", "files_client", "init", "membership", "new_nodes",
+            "scripts",
+        )
     },
     # Leaf modules that any package of aisexec may import.
     "aisexec.exit_codes": set(),
