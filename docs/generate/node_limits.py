@@ -151,6 +151,7 @@ FAILOVER: Final = (
     Limit("Size of a command with its environment", size(guard.LINE_MAX), "The command is not started."),
     Limit("URL of a check", f"{count(URL_MAX)} characters", "The file is refused."),
     Limit("Headers of the answer to a URL check", size(url_checker.HEADERS_MAX), "The check fails."),
+    Limit("Body that a URL check reads", size(url_checker.BODY_MAX), "The rest is left unread."),
     Limit("Addresses that a URL check tries", count(url_checker.ADDRESSES_MAX), "Further ones are ignored."),
     Limit(
         "Lines of a program's output that go to the system log",
