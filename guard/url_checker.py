@@ -159,12 +159,18 @@ def _tls_context() -> "ssl.SSLContext":
 def _headers(host: str, login: str) -> str:
     lines = [f"Host: {host}", "User-Agent: aisexec", "Accept: */*"]
     if login:
-        from binascii import b2a_base64  # imported late, because it loads zlib
-
         plain, *escaped = (login if ":" in login else f"{login}:").split("%")
         decoded = plain.encode() + b"".join(bytes.fromhex(part[:2]) + part[2:].encode() for part in escaped)
-        lines.append(f"Authorization: Basic {b2a_base64(decoded, newline=False).decode()}")
+        lines.append(f"Authorization: Basic {_base64(decoded)}")
     return "\r\n".join([*lines, "Connection: close", "", ""])
+
+
+def _base64(data: bytes) -> str:
+    """Encode without binascii, which would load zlib into every check's process."""
+    digits = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
+    bits = "".join(f"{byte:08b}" for byte in data)
+    text = "".join(digits[int(bits[at : at + 6].ljust(6, "0"), 2)] for at in range(0, len(bits), 6))
+    return text + "=" * (-len(text) % 4)
 
 
 def _time_left(deadline: float | None) -> float | None:

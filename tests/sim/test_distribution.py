@@ -264,3 +264,16 @@ def test_applied_change_is_in_the_history_and_a_preview_is_not():
     commands = [(one.node, one.text) for one in cluster.read_events("pg") if one.uid == 0]
     assert commands == [("beta", "config apply amf.conf")]
     assert ("db", "alpha", "stop") in [(one.service, one.node, one.action) for one in cluster.read_events()]
+
+
+@pytest.mark.tier("all")
+def test_https_check_is_refused_only_while_a_node_runs_the_previous_release():
+    cluster, text = make(), DB.replace("}", " check = https://localhost/\n}")
+    cluster.node("gamma").is_previous_release = True
+    outcome = apply(started(cluster), text)
+    assert (outcome.result, outcome.nodes, files(cluster)) == (Result.REFUSED, (), [DB] * 3)
+    assert "a node runs 2.1.0" in outcome.reasons[0]
+    cluster.node("gamma").leave()
+    cluster.settle([1, 2])
+    cluster.pass_time(1)
+    assert apply(cluster, text).result is Result.APPLIED

@@ -61,8 +61,9 @@ URL in the same argument, with a space. Release 2.1.0 then tests only the connec
 """
 
 _ASK_WITHOUT_AISEXEC: Final = """\
-import base64, http.client, signal, sys, time, urllib.parse as parse
+import sys, time
 timeout_at = time.monotonic() + float(sys.argv[1])
+import base64, http.client, signal, urllib.parse as parse
 name, _, text = input().rpartition(" ")
 url = parse.urlsplit(text)
 port = url.port or (443 if url.scheme == "https" else 80)

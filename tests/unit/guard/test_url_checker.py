@@ -1,5 +1,6 @@
 """The program of a URL check and its fallback, against servers on loopback."""
 
+import base64
 import os
 import select
 import socket
@@ -39,7 +40,7 @@ class Server:
         self.port = self.socket.getsockname()[1]
         self.url = f"http://127.0.0.1:{self.port}/health"
         self.answer, self.requests = OK, []
-        self.tls = None
+        self.tls = self.first_request_at = None
         self._thread = threading.Thread(target=self._serve, daemon=True)
         self._thread.start()
 
@@ -52,6 +53,7 @@ class Server:
             while True:
                 with self._accept() as connection, suppress(OSError):
                     self.requests.append(connection.recv(4096))
+                    self.first_request_at = self.first_request_at or time.monotonic()
                     self.answer(connection) if callable(self.answer) else connection.sendall(self.answer)
 
     def close(self):
@@ -122,6 +124,11 @@ def test_login_and_query_are_sent_but_not_shown(server):
     (request,) = server.requests
     assert request.startswith(b"GET /health?key=1 HTTP/1.1\r\nHost: 127.0.0.1:%d\r\n" % server.port)
     assert AUTHORIZATION in request
+
+
+def test_login_is_encoded_as_by_the_library():
+    for data in (bytes(range(first, 256)) for first in range(4)):
+        assert url_checker._base64(data) == base64.b64encode(data).decode()
 
 
 def test_tcp_needs_only_a_connection_and_leaves_no_descriptor(server):
@@ -355,9 +362,8 @@ def trickle(first):
 )
 def test_slow_body_or_redirect_ends_well_before_the_timeout(server, ask, answers, fails):
     server.answer = in_turn(*answers)
-    began = time.monotonic()
-    assert bool(ask(server.url, timeout=3.0)) == fails
-    assert time.monotonic() - began < bound(1.5)
+    assert bool(ask(server.url, timeout=6.0)) == fails
+    assert time.monotonic() - server.first_request_at < bound(3.0)
 
 
 @both_programs
