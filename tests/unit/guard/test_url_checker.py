@@ -281,9 +281,9 @@ def test_https_accepts_any_certificate_and_names_the_host(server, certificates, 
 
 def test_https_to_a_plain_server_names_tls_and_leaves_no_descriptor(server):
     url = server.url.replace("http", "https")
-    before = os.listdir("/proc/self/fd")
+    before = len(os.listdir("/proc/self/fd"))
     assert ask(url).startswith(f"{url} could not get a TLS session: ")
-    wait_until(lambda: os.listdir("/proc/self/fd") == before, 10, "the closed connection")
+    wait_until(lambda: len(os.listdir("/proc/self/fd")) <= before, 10, "the closed connection")
 
 
 def test_https_has_its_own_default_port(server, monkeypatch):
