@@ -143,10 +143,11 @@ def failover_stages(root: Values, config: Effective) -> dict[str, str]:
     takeover: Loss | None = loss._replace(awaits_lease=False)
     if config.quorum.provider:
         takeover = _takeover_loss(root, config.quorum, loss)
+    latest = f"{_time(takeover)} ({_takeover_terms(root, takeover)})" if takeover else "by hand"
     return {
         "detection": f"{times.detected:.1f} s ({detection_key(loss)})",
         "new membership": f"{times.quorate:.1f} s ({_quorum_terms(loss)})",
-        "latest takeover": f"{_time(takeover)} ({_takeover_terms(root, takeover)})" if takeover else "by hand",
+        "latest takeover": latest,
     }
 
 
