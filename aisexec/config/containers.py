@@ -57,7 +57,7 @@ def restart_policy(claims: Iterable[Claim]) -> str:
             return f"`--restart {claim.policy}`"
         for path in _files_of(claim.project) if claim.project else ():
             if found := _POLICY.search(_read(path)):
-                return f"`restart: {found[1]}` in {path}"
+                return f"the restart policy `{found[1]}` in {path}"
     return ""
 
 

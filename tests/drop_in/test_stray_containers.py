@@ -119,7 +119,7 @@ def test_returned_node_stops_the_containers_that_its_engine_has_restarted(server
     alpha.run("mv /srv/away /srv/stack")
     see(alpha, "aisctl status")
     warnings = alpha.run("aisctl config check", TIMEOUT)
-    assert "`restart: unless-stopped` in /srv/stack/docker-compose.yml" in warnings
+    assert "the restart policy `unless-stopped` in /srv/stack/docker-compose.yml" in warnings
     assert "`--restart always`" in warnings
 
     # The active node keeps its containers through a restart of its daemon.
