@@ -480,8 +480,6 @@ class TroubleCause(Enum):
     """The replica may not follow the new primary, because its notify action has not finished."""
     CHANGE_DUE = auto()
     """The unit is about to restart or reload a step for a new amf.conf."""
-    NO_FAULT = auto()
-    """A step of an active unit is stopping or starting, and the unit has no fault to recover from."""
     PROMOTED_BY_HAND = auto()
     """The replica has been promoted during its service's maintenance."""
     ACTIVE_MEMBERS = auto()
@@ -502,6 +500,8 @@ class TroubleCause(Enum):
     """A start check has hung or crashed."""
     REPLICA_DISKS = auto()
     """The unit has a hazard if another one reports one of its `disks`. The reason is empty."""
+    NO_FAULT = auto()
+    """A step of an active unit is stopping or starting, and the unit has no fault to recover from."""
 
     @property
     def is_finding(self) -> bool:
