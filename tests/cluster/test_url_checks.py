@@ -97,7 +97,11 @@ settings.configure(
     ALLOWED_HOSTS=["shop.example"], ROOT_URLCONF=__name__, SECRET_KEY="test",
     MIDDLEWARE=["django.middleware.common.CommonMiddleware"],
 )
-urlpatterns = [path("health/", lambda request: HttpResponse(1 / (not is_broken)))]
+database_is_down = pathlib.Path(sys.argv[1]).with_name("database-is-down").exists
+urlpatterns = [
+    path("health/", lambda request: HttpResponse(1 / (not is_broken and not database_is_down()))),
+    path("", lambda request: HttpResponse("shop")),
+]
 execute_from_command_line(["site", "runserver", "--noreload", "127.0.0.1:8000"])
 """
 
@@ -272,6 +276,38 @@ def test_https_site_with_virtual_hosts_keeps_running(new_cluster: NewCluster, tm
     site.wait(lambda: len(site.checkers(1)) == 3)
     assert "its check" not in site.logs()
     assert PASSWORD not in site.logs()
+
+
+@with_web_servers
+def test_check_that_only_reports_leaves_the_other_pages_up(new_cluster: NewCluster, tmp_path: Path) -> None:
+    site = Site(new_cluster, tmp_path, "aa", None)
+    site.cluster.start()
+    text = f"""
+        service web {{
+            run = {shlex.join(site.nginx())}
+            run = {shlex.join(site.django())}
+            check = https://localhost:8443/health/
+            check_host = shop.example
+            if_check_fails = report
+            every = 200ms
+            check_timeout = 5s
+            nodes = node1 node2
+        }}
+    """
+    assert site.apply(1, text)[0] == 0
+    log = tmp_path / "nginx.log"
+    site.wait(lambda: log.exists() and "/health/ 200" in log.read_text())
+
+    (tmp_path / "database-is-down").touch()
+    site.wait(lambda: log.read_text().count("/health/ 500") >= 10)
+    assert "degraded" in site.aisctl(1, "status")[1]
+    page = ["curl", "-sk", "--resolve", "shop.example:8443:127.0.0.1", "https://shop.example:8443/"]
+    assert site.cluster[1].popen(page).communicate(timeout=TIMEOUT)[0] == "shop"
+
+    (tmp_path / "database-is-down").unlink()
+    site.wait(lambda: "answered with status" not in site.aisctl(1, "status")[1])
+    assert "restarting" not in site.logs()
+    assert "web on node2: active" not in site.logs()
 
 
 @with_web_servers
