@@ -108,6 +108,29 @@ def test_check_that_is_edited_with_its_command_judges_only_the_new_program(comma
     assert (state(cluster), stops(cluster), health.failures) == (("healthy", "alpha"), 1, {})
 
 
+def proxied(api, check):
+    return api, "run = /bin/proxy", check, "every = 1s", "run = /bin/worker", "prepare = /bin/slow"
+
+
+@pytest.mark.parametrize("first_check", ["check = /bin/old", RIGHT], ids=["one edit", "two edits"])
+def test_step_that_restarts_for_an_earlier_one_keeps_its_last_check(commands, first_check):
+    commands["/bin/slow"] = 20, 0, ""
+    cluster = begun(*proxied("run = /bin/api v1", first_check))
+    edit(cluster, *proxied("run = /bin/api v1", "check = /bin/old"))
+    commands["/bin/right"] = FAILS
+    edit(cluster, *proxied("run = /bin/api v2", WRONG), seconds=5)
+    assert stops(cluster) == 0
+    del commands["/bin/wrong"]
+    cluster.pass_time(40)
+    assert (state(cluster), cluster.health().services[0].failures) == (("healthy", "alpha"), {})
+
+
+def test_start_goes_on_while_an_earlier_agent_may_reload():
+    cluster = begun("agent = ocf:sim:pg a=1", STEPS["run"], WRONG)
+    edit(cluster, "agent = ocf:sim:pg a=2", STEPS["run"], "check = /bin/nice /bin/wrong")
+    assert (state(cluster), stops(cluster)) == (("starting",), 0)
+
+
 def test_start_under_way_keeps_its_command_and_stop_timeout(commands):
     commands["/bin/slow"] = 10, 0, ""
     cluster = begun(STEPS["run"], "prepare = /bin/slow", WRONG, "stop = 4s")

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
 from aisexec.config.types.cluster import Component, Kind, Recovery, Unit, is_service_block
-from aisexec.config.types.step_changes import step_changes
+from aisexec.config.types.step_changes import Steps, changed_variables, step_changes
 from aisexec.services.base.programs import Command, Programs, StopPlan
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
@@ -134,39 +135,56 @@ class UnitEnvironment:
     """The step whose failed check is being repeated before a planned stop."""
     slow_stop: tuple[str, float] | None = None
     """The systemd unit whose planned stop is taking long, and that stop's limit in seconds."""
+    started_steps: Callable[[], Steps] = tuple
+    """Returns the components as they were started, which is `LocalUnit.components`."""
     _configured: dict[str, Component] = field(init=False)
     """The components of `unit`, by name."""
+    _before_reload: dict[str, Component] = field(init=False)
+    """The started components with the checks that they had before the latest reload, by name."""
 
     def __post_init__(self) -> None:
         self.configure(self.unit)
 
     def configure(self, unit: Unit) -> None:
         """Switch to the unit's definition in a new amf.conf."""
+        self._before_reload = {step.name: self.with_current_check(step) for step in self.started_steps()}
         self.unit = unit
         self._configured = {step.name: step for step in unit.components}
 
     def with_current_check(self, step: Component) -> Component:
         """Return a step as it was started, but with the check that amf.conf has for it now.
 
-        A check that was edited together with the command may ask for another port, so it is left out.
+        A step that may have to restart keeps its last check, because the new one describes the next program.
         """
-        new = self._configured.get(step.name)
-        if new is None or new.kind is not step.kind or _check_of(new) == _check_of(step):
+        if not self._has_other_check(step):
             return step
-        if self._is_check_obsolete(step):
-            return step
+        # An agent's monitor gets the parameters of the start, so it also fits before they are reloaded.
+        is_kept = self._is_kept(step, agents_reload=step.kind is Kind.AGENT)
+        new = self._configured[step.name] if is_kept else self._before_reload.get(step.name, step)
         return replace(
             step, check=new.check, check_options=new.check_options, check_only_reports=new.check_only_reports
         )
 
-    def _is_check_obsolete(self, step: Component) -> bool:
-        """Return True if amf.conf has dropped a step, or has replaced it by one with another check."""
+    def _has_other_check(self, step: Component) -> bool:
+        """Return True if amf.conf has dropped a step, or has changed its check."""
         new = self._configured.get(step.name)
-        if step.kind is Kind.AGENT:  # its monitor gets the parameters of the start
+        return new is None or _check_of(new) != _check_of(step)
+
+    def _is_kept(self, step: Component, *, agents_reload: bool) -> bool:
+        """Return True if amf.conf lets a step keep running, which also depends on the steps above it.
+
+        The unit only learns later whether an agent can reload its changed parameters.
+        """
+        started = self.started_steps()
+        agents = (old for old in started if agents_reload and old.kind is Kind.AGENT)
+        reloadable = {old.name: changed_variables(old, self._configured.get(old.name, old)) for old in agents}
+        return step.name in step_changes(started, self.unit.components, reloadable).kept
+
+    def _is_check_obsolete(self, step: Component) -> bool:
+        """Return True if amf.conf no longer has a step's check, and the step is certain to stop."""
+        if step.kind is Kind.AGENT:  # its start is never cut short
             return False
-        if new is None:
-            return True
-        return _check_of(new) != _check_of(step) and not step_changes((step,), (new,), {}).kept
+        return self._has_other_check(step) and not self._is_kept(step, agents_reload=True)
 
     def has_deciding_check(self, step: Component) -> bool:
         """Return True if a step has a check whose failure is a fault."""
