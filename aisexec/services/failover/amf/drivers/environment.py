@@ -192,8 +192,15 @@ class UnitEnvironment:
         return current.check is not None and not current.check_only_reports
 
     def awaits_check(self, step: Component) -> bool:
-        """Return True if a step's start lasts until its check has passed. An obsolete step stops next."""
-        return self.has_deciding_check(step) and not self._is_check_obsolete(step)
+        """Return True if a step's start lasts until its check has passed, and not just until a restart."""
+        stops_next = self._is_check_obsolete(step) and not self._defers_changes
+        return self.has_deciding_check(step) and not stops_next
+
+    @property
+    def _defers_changes(self) -> bool:
+        """True if a step that amf.conf has replaced keeps running for now, so that the edit may be undone."""
+        is_maintained = self.is_in_maintenance or self.unit.group in self.host.table.maintained
+        return is_maintained or self.host.mode is Mode.HOLD
 
     @property
     def is_service_block(self) -> bool:

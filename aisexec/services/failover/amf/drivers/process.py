@@ -302,8 +302,8 @@ class ProcessDriver:
                 checked, passes = current, 0
             assert checked.check is not None, "an awaited check exists"
             problem = yield from self.check_now(component)
-            if self.effective(component) != checked:  # an edit has overtaken this attempt
-                continue
+            if self.effective(component) != checked or not self._env.awaits_check(component):
+                continue  # an edit has overtaken this attempt
             self._env.first_check_problem = problem
             passes = 0 if problem else passes + 1
             end = ""
