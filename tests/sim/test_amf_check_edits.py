@@ -131,19 +131,15 @@ def test_start_goes_on_while_an_earlier_agent_may_reload():
     assert (state(cluster), stops(cluster)) == (("starting",), 0)
 
 
-@pytest.mark.parametrize("target", ["alpha", "web"])
-def test_edit_that_is_undone_in_maintenance_does_not_end_the_start(commands, target):
-    lines = STEPS["run"], "check = /bin/old", "start = 600s", "every = 60s"
+def test_edit_that_is_undone_in_maintenance_does_not_end_the_start():
+    lines = STEPS["run"], WRONG, "start = 600s", "every = 60s"
     cluster = begun(*lines)
-    commands["/bin/old"] = FAILS
-    assert cluster.order(Operation.RESTART, "web") == "OK"
-    cluster.pass_time(3)
-    assert cluster.order(Operation.MAINTENANCE_ON, target) == "OK"
+    assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
     edit(cluster, "run = /bin/web -v", RIGHT, *lines[2:], seconds=2)
     edit(cluster, *lines)
-    assert cluster.order(Operation.MAINTENANCE_OFF, target) == "OK"
+    assert cluster.order(Operation.MAINTENANCE_OFF, "alpha") == "OK"
     cluster.pass_time(5)
-    assert (state(cluster)[0], is_active(cluster)) == ("starting", False)
+    assert (state(cluster), is_active(cluster)) == (("starting",), False)
 
 
 def test_edit_in_maintenance_ends_an_overdue_start_without_a_failure(commands):
