@@ -13,6 +13,9 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from tests.harness.failover import Failover
 from tests.harness.shared.sim.configurations import FENCE
+from tests.harness.shared.sim.event_history import commands
+
+__all__ = ["commands"]
 
 DB = "service db {\nmount = /dev/sdb /srv\nrun = /bin/db\n}\n"
 USERS = "/srv is used by bash (process 7)"
@@ -22,11 +25,11 @@ GONE = "is no longer mounted"
 class Script:
     """Holds back alpha's unmounts, so that a test can answer them, and records its mounts."""
 
-    def __init__(self, monkeypatch, keys=()):
+    def __init__(self, monkeypatch, keys=(), conf=DB):
         self.mounts: list[int] = []
         self.unmounts: list[int] = []
         self.holds_back = True
-        self.cluster = cluster = Failover(DB, keys=keys)
+        self.cluster = cluster = Failover(conf, keys=keys)
         self.alpha = alpha = cluster.node("alpha")
 
         def mount(actions, number, *rest):
@@ -118,6 +121,20 @@ def test_lost_mount_restarts_its_service(monkeypatch, is_readopted):
     assert (len(script.mounts), script.unmounts) == (1, [])
     script.lose_mount()
     assert (len(script.mounts), len(script.unmounts), script.cluster.running("db")) == (2, 1, ["alpha"])
+
+
+@pytest.mark.parametrize(("failing", "unmounts"), [("/bin/space", 0), ("/srv", 1)])
+def test_reporting_check_does_not_judge_a_mount_after_maintenance(monkeypatch, commands, failing, unmounts):
+    conf = DB.replace("run =", "check = /bin/space\nif_check_fails = report\nrun =")
+    script = Script(monkeypatch, conf=conf)
+    script.holds_back = False
+    commands[failing] = 0.01, 1, ""
+    assert script.cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
+    script.lose_mount()
+    assert script.cluster.order(Operation.MAINTENANCE_OFF, "alpha") == "OK"
+    script.cluster.pass_time(2)
+    failures = script.cluster.health().services[0].failures
+    assert (len(script.mounts), len(script.unmounts), sum(failures.values())) == (2, unmounts, unmounts)
 
 
 def test_mount_that_an_operator_has_redone_in_maintenance_goes_back_to_the_guard(monkeypatch):

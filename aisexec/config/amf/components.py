@@ -16,7 +16,16 @@ from aisexec.config.amf.identity import identity
 from aisexec.config.amf.standby import REPLICAS
 from aisexec.config.amf.steps import STOP_COMMAND, Step
 from aisexec.config.amf.url_checks import check_argv
-from aisexec.config.types.cluster import DEFAULT_TIMES, OCF_ROOT, Check, Component, Kind, Recovery, Times
+from aisexec.config.types.cluster import (
+    DEFAULT_TIMES,
+    OCF_ROOT,
+    Check,
+    Component,
+    Kind,
+    Recovery,
+    Times,
+    mounted_check,
+)
 from aisexec.config.types.wrappers import KILL_UNIT
 
 MOUNT_TIMES: Final = Times(instantiate=300.0)
@@ -199,7 +208,7 @@ def _mount(step: Step, builder: Builder) -> Component | None:
     if not directory.startswith("/") or directory.startswith("/dev/"):
         problems.error(where, f"mount: {directory} is not a directory", f"write mount = {directory} {device}")
         return None
-    there = Check("mounted", ("mountpoint", "-q", directory))
+    there = mounted_check(directory)
     return Component(
         "mount",
         Kind.MOUNT,

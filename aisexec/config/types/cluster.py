@@ -101,6 +101,11 @@ class Check(NamedTuple):
     duration: float = 5.0
 
 
+def mounted_check(directory: str) -> Check:
+    """Return the built-in check of a file system."""
+    return Check("mounted", ("mountpoint", "-q", directory))
+
+
 HEARTBEAT: Final = Check("heartbeat", period=0.1, duration=0.1)
 """The health check of every component in a `group` block, as in OpenAIS. Its values are part of digests."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from aisexec.config.types.cluster import Check, Component
+from aisexec.config.types.cluster import Check, Component, mounted_check
 from aisexec.services.base.programs import Command, Mount
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
@@ -25,14 +25,20 @@ class MountDriver(ProcessDriver):
 
     def check_repaired(self, component: Component) -> Task:
         """Check the file system. If the guard has lost it, have the guard take it back or refuse it."""
-        problem = yield from self.check_now(component)
+        problem = yield from super().check_repaired(component)
         if problem or component.name in self._env.exit_requests:
             return problem
         return (yield from self._launch(component))
 
+    def _check_built_in(self, component: Component) -> Task:
+        check = mounted_check(Mount(*component.mount).directory)
+        command = self.check_command(component, check)._replace(user=self._command(component, ()).user)
+        result = yield from self._env.run(component, command, check.duration)
+        return "it is not mounted" if result.status or result.timed_out else ""
+
     def check_command(self, component: Component, check: Check) -> Command:
         mount = Mount(*component.mount)
-        if mount.type in CLUSTER_FILE_SYSTEMS and check.argv == ("mountpoint", "-q", mount.directory):
+        if mount.type in CLUSTER_FILE_SYSTEMS and check.argv == mounted_check(mount.directory).argv:
             check = check._replace(argv=("findmnt", "--types", mount.type, "--source", mount.device))
         return super().check_command(component, check)
 

@@ -194,9 +194,14 @@ class ProcessDriver:
 
     def check_repaired(self, component: Component) -> Task:
         """Test whether an operator has repaired a component that failed during maintenance."""
-        if component.systemd_unit and self.effective(component).check_only_reports:
-            return find_end(self._env, component)
+        if self.effective(component).check_only_reports:
+            return self._check_built_in(component)
         return self.check_now(component)
+
+    def _check_built_in(self, component: Component) -> Task:
+        """Test a component without its own check, which only reports and so must decide nothing."""
+        assert component.systemd_unit, "only units and mounts are rechecked with such a check"
+        return find_end(self._env, component)
 
     def _check_timeout(
         self, component: Component, result: Ran, problem: str, action: str = "the check"
