@@ -145,6 +145,17 @@ def test_first_start_is_shown_as_starting_until_it_fails(commands):
     assert health(cluster, "cdn").shown_state == "failed"
 
 
+def test_service_is_not_starting_while_the_one_that_it_needs_is_not(commands):
+    commands["/bin/ready"] = 3, 0, ""
+    two_steps = CHECKED.replace("}", " run = /bin/two\n}")
+    cluster = Failover(two_steps + "service app {\n run = /bin/app\n after = db\n}\n").start()
+    cluster.pass_time(1.5)
+    assert health(cluster, "app").shown_state == "starting"
+    assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
+    cluster.pass_time(10)
+    assert [health(cluster, name).shown_state for name in ("db", "app")] == ["failed", "failed"]
+
+
 def stop_and_start(cluster):
     cluster.order(Operation.SI_SWAP, "db", "gamma")
     cluster.pass_time(5)

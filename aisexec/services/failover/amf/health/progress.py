@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
@@ -129,7 +129,7 @@ def _is_coming(table: Table, group: Group) -> bool:
     return False
 
 
-def transition_of(service: ServiceFacts, verdict: Verdict) -> str:
+def transition_of(service: ServiceFacts, verdict: Verdict, is_stalled: Callable[[View, Group], bool]) -> str:
     """Return STARTING or MOVING for a service that is down although nothing has failed, or else ""."""
     if verdict.state is not Health.FAILED or not verdict.is_coming_up:
         return ""
@@ -138,6 +138,9 @@ def transition_of(service: ServiceFacts, verdict: Verdict) -> str:
     needed = reachable(table, service.group, lambda dependent: (*dependent.needs, *dependent.beside))
     down = (service.group, *(group for group in needed if _is_down(view, group)))
     if any(_has_failed(view, group) for group in down):
+        return ""
+    awaited = reachable(table, service.group, lambda dependent: dependent.needs)
+    if any(is_stalled(view, group) for group in awaited):
         return ""
     number = service.instance.number
     previous = table.previous_active.get(number)

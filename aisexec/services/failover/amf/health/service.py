@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from aisexec.config.types.cluster import Instance, Unit
+from aisexec.config.types.cluster import Group, Instance, Unit
 from aisexec.services.failover.amf.health import role_checks
 from aisexec.services.failover.amf.health import service_degraded as degraded
 from aisexec.services.failover.amf.health import service_failed as failed
@@ -40,6 +40,25 @@ def _judge(service: ServiceFacts, problems: dict[int, str]) -> Verdict:
     """Return the first verdict. Each rule relies on the earlier ones having found nothing."""
     view = service.view
     return (
+        _judge_outage(service)
+        # From here on, the service has an active unit, but that unit may not work.
+        or unknown.in_maintenance(service)
+        or failed.broken(service)
+        or role_checks.wrong_leader(view, service.group, service.active)
+        # The service works, but might not survive the next failure.
+        or role_checks.blocked_election(view, service.group)
+        or degraded.unprotected(service, problems)
+        or unless_unsafe(service, degraded.needs_its_node(service))
+        or role_checks.doubted_successor(view, service.group, service.spares)
+        or degraded.impaired(service)
+        or first_finding(service)
+        or Verdict(Health.HEALTHY)
+    )
+
+
+def _judge_outage(service: ServiceFacts) -> Verdict | None:
+    """Try the most severe rules. One of them applies to every service that has no active unit."""
+    return (
         # The service's data is in danger.
         failed.runs_twice(service)
         or failed.mounted_twice(service)
@@ -56,19 +75,16 @@ def _judge(service: ServiceFacts, problems: dict[int, str]) -> Verdict:
         or stopped.on_purpose(service)
         or stopped.for_shutdown(service)
         or _coming_up(failed.not_running(service))
-        # From here on, the service has an active unit, but that unit may not work.
-        or unknown.in_maintenance(service)
-        or failed.broken(service)
-        or role_checks.wrong_leader(view, service.group, service.active)
-        # The service works, but might not survive the next failure.
-        or role_checks.blocked_election(view, service.group)
-        or degraded.unprotected(service, problems)
-        or unless_unsafe(service, degraded.needs_its_node(service))
-        or role_checks.doubted_successor(view, service.group, service.spares)
-        or degraded.impaired(service)
-        or first_finding(service)
-        or Verdict(Health.HEALTHY)
     )
+
+
+def _is_stalled(view: View, group: Group) -> bool:
+    """Return True if no instance of a service is active or coming up."""
+    for number in group.instances:
+        service = ServiceFacts(view, view.table.cluster.instances[number])
+        if service.active or ((verdict := _judge_outage(service)) and verdict.is_coming_up):
+            return False
+    return True
 
 
 def _coming_up(verdict: Verdict | None) -> Verdict | None:
@@ -111,7 +127,7 @@ def _health_by_table(service: ServiceFacts, verdict: Verdict | None = None) -> S
         failures={unit.label: counts[unit.number] for unit in service.present if unit.number in counts},
         lag=lags(service.table, service.group),
         degraded_as_planned=verdict.state is Health.DEGRADED and _is_degraded_as_planned(service, problems),
-        transition=transition_of(service, verdict),
+        transition=transition_of(service, verdict, _is_stalled),
     )
 
 
