@@ -36,6 +36,9 @@ BODY_MAX = 16 * 1024 * 1024
 """The most bytes of a body that are read. Servers log an error if a client leaves it unread."""
 EXTRA_TIME_SHARE = 1 / 3
 """The share of the remaining time for bodies and a redirect. Under an old guard, half may be used up."""
+REDIRECT_BODY_SHARE = 1 / 20
+"""The share for a redirect's body. It is smaller, so that time is left to follow the redirect."""
+LAST_CHUNK = b"\r\n0\r\n\r\n"
 SHOWN_MAX = 120
 """The most characters of the URL in a problem, which the daemon must not have to shorten."""
 PROGRESS_INTERVAL = 0.02
@@ -126,12 +129,13 @@ class UrlChecker:
             self._awaited = "an answer"
             connection.settimeout(_time_left(deadline))
             connection.sendall(f"GET {target} HTTP/1.1\r\n{self._headers}".encode())
-            status, head, body_bytes = _read_head(connection, deadline)
+            status, head, body = _read_head(connection, deadline)
             now = time.monotonic()
-            deadline = deadline or now + (timeout_at - now) * EXTRA_TIME_SHARE
-            length = "0" if status in (204, 304) else _header(head, "content-length")[:20]
-            expected = int(length) if length.isdecimal() else BODY_MAX
-            _discard_body(connection, min(expected, BODY_MAX) - body_bytes, deadline)
+            remaining = timeout_at - now
+            deadline = deadline or now + remaining * EXTRA_TIME_SHARE
+            body_deadline = now + remaining * REDIRECT_BODY_SHARE if 300 <= status <= 399 else deadline
+            if status not in (204, 304):
+                _discard_body(connection, head, body, min(deadline, body_deadline))
             return status, _header(head, "location"), deadline
         finally:
             connection.close()
@@ -212,7 +216,7 @@ def _connect(addresses: list[Address], deadline: float | None = None) -> tuple[_
     raise max(errors, key=lambda error: (isinstance(error, ConnectionError), error.errno))
 
 
-def _read_head(connection: _socket.socket, deadline: float | None) -> tuple[int, str, int]:
+def _read_head(connection: _socket.socket, deadline: float | None) -> tuple[int, str, bytes]:
     """Read the headers of the final answer. Return its status, its headers and the bytes read beyond them."""
     unread, size = b"", 0
     while True:
@@ -222,7 +226,7 @@ def _read_head(connection: _socket.socket, deadline: float | None) -> tuple[int,
         if is_malformed or not b"HTTP/".startswith(unread.lstrip(b"\r")[:5]):
             raise CheckError("answered with something other than HTTP")
         if is_complete and (code == b"101" or not code.startswith(b"1")):
-            return int(code), head.decode("latin-1"), len(rest)
+            return int(code), head.decode("latin-1"), rest
         if is_complete:
             unread = rest
         elif size >= HEADERS_MAX:
@@ -244,10 +248,18 @@ def _receive(connection: _socket.socket, most: int, deadline: float | None) -> b
     return connection.recv(most)
 
 
-def _discard_body(connection: _socket.socket, most: int, deadline: float) -> None:
+def _discard_body(connection: _socket.socket, head: str, start: bytes, deadline: float) -> None:
+    """Read the rest of a body. Data that looks like the last chunk only ends the reading early."""
+    length = _header(head, "content-length")[:20]
+    left = min(int(length) if length.isdecimal() else BODY_MAX, BODY_MAX) - len(start)
+    is_chunked = _header(head, "transfer-encoding").lower().endswith("chunked")
+    tail = b"\r\n" + start
     try:
-        while most > 0 and (data := _receive(connection, HEADERS_MAX, deadline)):
-            most -= len(data)
+        while left > 0 and not (is_chunked and tail.endswith(LAST_CHUNK)):
+            if not (data := _receive(connection, HEADERS_MAX, deadline)):
+                return
+            left -= len(data)
+            tail = tail[-len(LAST_CHUNK) :] + data[-len(LAST_CHUNK) :]
     except OSError:  # the status has decided
         pass
 

@@ -84,10 +84,18 @@ def get(host, path):
     return host, server.getresponse()
 host, answer = get(url.hostname, url.path)
 problem = f"the server answered with status {answer.status}" * (answer.status >= 400)
-signal.signal(signal.SIGALRM, lambda *_: sys.exit(problem or 0))
-signal.setitimer(signal.ITIMER_REAL, max(0.001, (timeout_at - time.monotonic()) / 3))
+def allow(seconds, on_expiry):
+    signal.signal(signal.SIGALRM, on_expiry)
+    signal.setitimer(signal.ITIMER_REAL, max(0.001, seconds))
+left = timeout_at - time.monotonic()
 try:
-    answer.read(1 << 24)
+    try:
+        allow(left / (20 if answer.status // 100 == 3 else 3), signal.default_int_handler)
+        answer.read(1 << 24)
+    except (Exception, KeyboardInterrupt):
+        pass
+    allow(timeout_at - left * 2 / 3 - time.monotonic(), lambda *_: sys.exit(problem or 0))
+    answer.close()
     path = url.path[:-1] if url.path.endswith("/") else url.path + "/"
     to = parse.urlsplit(parse.urljoin(text, answer.getheader("Location", "")))
     is_here = to.hostname in (name.lower(), url.hostname) and to.port in (None, port)

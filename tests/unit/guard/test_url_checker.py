@@ -25,6 +25,8 @@ from tests.harness.wait import wait_until
 
 OK = b"HTTP/1.1 200 OK\r\nServer: test\r\n\r\nhello"
 BROKEN = b"HTTP/1.1 500 No\r\n\r\n"
+CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n"
+MOVED = b"HTTP/1.1 301 Moved\r\nLocation: /health/\r\n"
 LOGIN = "ann:s%40cr:et@"
 AUTHORIZATION = b"Authorization: Basic YW5uOnNAY3I6ZXQ=\r\n"
 NOT_HTTP = "answered with something other than HTTP"
@@ -358,6 +360,10 @@ def trickle(first):
         ([redirect("/health/"), until_closed(b"")], False),
         ([redirect("/health/"), trickle(b"HTTP/1.1 500 ")], False),
         ([redirect("/health/"), trickle(BROKEN)], True),
+        ([until_closed(MOVED + CHUNKED + b"0\r\n\r\n"), BROKEN], True),
+        ([until_closed(MOVED + CHUNKED + b"1\r\nx\r\n"), BROKEN], True),
+        ([MOVED + CHUNKED + b"9\r\nx", BROKEN], True),
+        ([trickle(MOVED + b"\r\n"), BROKEN], True),
     ],
 )
 def test_slow_body_or_redirect_ends_well_before_the_timeout(server, ask, answers, fails):
@@ -387,6 +393,8 @@ def test_large_page_is_read_to_its_end(server, ask):
     [
         until_closed(b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n\r\n\n\n"),
         until_closed(b"HTTP/1.1 204 No Content\r\n\r\n"),
+        until_closed(b"HTTP/1.1 200 OK\r\n" + CHUNKED + b"0\r\n\r\n"),
+        until_closed(b"HTTP/1.1 200 OK\r\n" + CHUNKED + b"20000\r\n" + bytes(0x20000) + b"\r\n0\r\n\r\n"),
         endless(b"HTTP/1.1 200 OK\r\nContent-Length: " + b"9" * 5000 + b"\r\n\r\n", bytes(65536)),
         endless(b"HTTP/1.1 200 OK\r\nContent-Length: \xb2\r\n\r\n", bytes(65536)),
     ],
