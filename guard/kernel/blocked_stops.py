@@ -13,8 +13,10 @@ that the services still need.
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
+from itertools import takewhile
 from typing import Final
 
 from aisexec_guard.core.unit_members import Properties, parse_properties
@@ -36,7 +38,10 @@ _DEPENDENTS: Final = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf")
 """The properties with the units to which systemd passes a stop on (systemd.unit(5))."""
 SHOW_DEPENDENTS: Final = ("systemctl", "show", f"--property={','.join(_DEPENDENTS)}", "--")
 
-_OTHER_MANAGER: Final = ("--user", "--host", "-H", "--machine", "-M")
+_OTHER_MANAGER: Final = ("--user", "--global", "--host", "--machine", "--capsule", "--root", "--image")
+_WITHOUT_WAIT: Final = ("--no-block", "--dry-run")
+_SHORT_OTHER_MANAGER: Final = re.compile("-[^-nopPst]*[CHM]")
+"""Short options can be combined. After one that takes a value, the rest of the word is that value."""
 
 
 class BlockedStops:
@@ -118,14 +123,27 @@ def _names_stopped_by(pids: Iterable[int]) -> set[str]:
 def _arguments_of_systemctl(pid: int) -> list[str]:
     with suppress(OSError):
         # The name comes first, because reading the arguments of a process that hangs on a disk can block.
-        if read(f"/proc/{pid}/comm") == b"systemctl\n":
+        if read(f"/proc/{pid}/comm") == b"systemctl\n" and _pid_namespace(pid) == _pid_namespace("self"):
             return os.fsdecode(read(f"/proc/{pid}/cmdline")).split("\0")[1:-1]
     return []
+
+
+def _pid_namespace(process: int | str) -> str:
+    """A call from another PID namespace goes to the systemd of a container."""
+    return os.readlink(f"/proc/{process}/ns/pid")
+
+
+def _rules_out_wait(option: str) -> bool:
+    """Return True if a call with this option waits for no job of this host's systemd."""
+    name = option.partition("=")[0]
+    if name.startswith("--"):  # systemctl accepts abbreviations
+        return any(known.startswith(name) for known in (*_OTHER_MANAGER, *_WITHOUT_WAIT))
+    return bool(_SHORT_OTHER_MANAGER.match(name))
 
 
 def _operands_of_stop(arguments: list[str]) -> Iterator[str]:
     """Yield the units that a call stops. An option's value may be among them, but has no job."""
     verbs = ("disable", "mask") if "--now" in arguments else ()
     place = next((place for place, word in enumerate(arguments) if word in ("stop", *verbs)), len(arguments))
-    if not any(word.startswith(_OTHER_MANAGER) for word in arguments):
+    if not any(map(_rules_out_wait, takewhile(lambda word: word != "--", arguments))):
         yield from (word for word in arguments[place + 1 :] if word and not word.startswith("-"))

@@ -38,7 +38,7 @@ AGENT, IN_UNIT = 10, 20
 class Host:
     def __init__(self):
         self.jobs = dict.fromkeys(BEFORE, "waiting") | {DAEMON: "running", "backup.service": "running"}
-        self.calls, self.commands = {}, []
+        self.calls, self.commands, self.namespaces = {}, [], {}
         loop = SimpleNamespace(call_later=lambda delay, action: setattr(self, "timer", action))
         self.stops = BlockedStops(loop, self.run, DAEMON, lambda: [AGENT])
 
@@ -71,12 +71,19 @@ class Host:
 def host(monkeypatch):
     host = Host()
     monkeypatch.setattr(blocked_stops, "read", host.read)
+    monkeypatch.setattr(blocked_stops, "_pid_namespace", host.namespaces.get)
     monkeypatch.setattr(blocked_stops, "_processes_in", lambda cgroup: [IN_UNIT] * (cgroup == "/app.service"))
     return host
 
 
 @pytest.mark.parametrize(
-    "call", ["-n0 stop rpc-gssd", "stop -n 0 lone -- rpc-gssd.service", "disable --now rpc-gssd"]
+    "call",
+    [
+        "-n0 stop rpc-gssd",
+        "stop -n 0 lone -- rpc-gssd.service",
+        "disable --now rpc-gssd",
+        "-qsHUP --no-ask-password stop rpc-gssd",
+    ],
 )
 def test_job_that_waits_for_the_daemon_is_released(host, call):
     host.calls[AGENT] = f"systemctl {call}"
@@ -90,11 +97,23 @@ def test_job_that_waits_for_the_daemon_is_released(host, call):
         "systemctl disable rpc-gssd",
         "systemctl --user stop rpc-gssd",
         "systemctl -H other stop rpc-gssd",
+        "systemctl -qH other stop rpc-gssd",
+        "systemctl -qMguest stop rpc-gssd",
+        "systemctl --mach=guest stop rpc-gssd",
+        "systemctl stop rpc-gssd --no-block",
+        "systemctl --dry-run stop rpc-gssd",
+        "systemctl --root=/srv disable --now rpc-gssd",
         "echo stop rpc-gssd",
     ],
 )
 def test_other_commands_cause_no_query(host, call):
     host.calls[AGENT] = call
+    assert (host.released(), host.commands) == ([], [])
+
+
+def test_call_in_a_container_causes_no_query(host):
+    host.calls[AGENT] = "systemctl stop rpc-gssd"
+    host.namespaces[AGENT] = "pid:[7]"
     assert (host.released(), host.commands) == ([], [])
 
 
