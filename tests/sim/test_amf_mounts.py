@@ -45,7 +45,7 @@ class Script:
 
         monkeypatch.setattr(SerialActions, "mount", mount, raising=False)
         monkeypatch.setattr(SerialActions, "unmount", unmount, raising=False)
-        assert cluster.start().runs("db", "alpha")
+        assert cluster.start().wait(lambda: cluster.health().services[0].active == ("alpha",), 30)
         cluster.pass_time(1)
 
     def report(self, event, seconds=1.0):
@@ -125,7 +125,8 @@ def test_lost_mount_restarts_its_service(monkeypatch, is_readopted):
 
 @pytest.mark.parametrize(("failing", "unmounts"), [("/bin/space", 0), ("/srv", 1)])
 def test_reporting_check_does_not_judge_a_mount_after_maintenance(monkeypatch, commands, failing, unmounts):
-    conf = DB.replace("run =", "check = /bin/space\nif_check_fails = report\nrun =")
+    # With only one program, the check would belong to that program.
+    conf = DB.replace("run =", "check = /bin/space\nif_check_fails = report\nrun = /bin/cache\nrun =")
     script = Script(monkeypatch, conf=conf)
     script.holds_back = False
     commands[failing] = 0.01, 1, ""
