@@ -336,7 +336,8 @@ def test_address_of_galera_moves(tmp_path):
         servers = Servers(tmp_path, package_for("12"), "mariadb", undo)
         for name, machine in servers.machines.items():
             servers.install(name)
-            machine.run("systemctl disable --now mariadb", TIMEOUT)
+            machine.run("systemctl disable --now mariadb.service mariadb.socket", TIMEOUT)
+            machine.run("install -d -o mysql -g mysql /var/log/mysql")
             write(machine, "/etc/mysql/conf.d/galera.cnf", GALERA.replace("ADDRESS", machine.host.address))
         init_cluster(servers.machines, edit=lambda text: with_fencing(text, outlets.NAME))
         for machine in servers.machines.values():
