@@ -23,7 +23,7 @@ SHUTDOWN_MAX = 20.0
 
 SERVER = f"""\
 #!/bin/sh
-trap 'echo $1 ends >>{OUTLETS}/events/log; exit 0' TERM HUP
+trap 'trap "" TERM HUP; echo $1 ends >>{OUTLETS}/events/log; exit 0' TERM HUP
 echo $$ >/tmp/$1.pid
 while :; do sleep 0.1; done
 """

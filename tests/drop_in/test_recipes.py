@@ -283,7 +283,7 @@ def test_clients_find_their_data_on_one_server_only(attach, site):
         reinstall = f"apt-get install --yes --reinstall {' '.join(recipe.package for recipe in recipes)}"
         at_once(lambda machine: machine.run(reinstall, 600), operator.servers)
         operator.type_for_each("systemctl start", beta)
-        operator.type_for_each("aisctl maintenance off", beta)
+        operator.type_for_each("aisctl maintenance off --service", beta)
         operator.verify("reinstall", beta)
 
         site.network.unplug(2)
