@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
@@ -141,6 +141,8 @@ class UnitEnvironment:
     """The components of `unit`, by name."""
     _before_reload: dict[str, Component] = field(init=False)
     """The started components with the checks that they had before the latest reload, by name."""
+    _kept: dict[bool, tuple[Steps, Collection[str]]] = field(default_factory=dict, init=False)
+    """The results of `_is_kept` for all steps, with the started steps that they belong to."""
 
     def __post_init__(self) -> None:
         self.configure(self.unit)
@@ -149,6 +151,7 @@ class UnitEnvironment:
         """Switch to the unit's definition in a new amf.conf."""
         self._before_reload = {step.name: self.with_current_check(step) for step in self.started_steps()}
         self.unit = unit
+        self._kept.clear()
         self._configured = {step.name: step for step in unit.components}
 
     def with_current_check(self, step: Component) -> Component:
@@ -176,9 +179,14 @@ class UnitEnvironment:
         The unit only learns later whether an agent can reload its changed parameters.
         """
         started = self.started_steps()
-        agents = (old for old in started if agents_reload and old.kind is Kind.AGENT)
-        reloadable = {old.name: changed_variables(old, self._configured.get(old.name, old)) for old in agents}
-        return step.name in step_changes(started, self.unit.components, reloadable).kept
+        known_for, kept = self._kept.get(agents_reload, (None, ()))
+        if known_for is not started:  # every step asks, and a service can have hundreds of addresses
+            agents = (old for old in started if agents_reload and old.kind is Kind.AGENT)
+            configured = self._configured
+            reloadable = {old.name: changed_variables(old, configured.get(old.name, old)) for old in agents}
+            kept = step_changes(started, self.unit.components, reloadable).kept
+            self._kept[agents_reload] = started, kept
+        return step.name in kept
 
     def _is_check_obsolete(self, step: Component) -> bool:
         """Return True if amf.conf no longer has a step's check, and the step is certain to stop."""
