@@ -71,7 +71,7 @@ class Redactor:
 
     def __init__(self, *, shows_checks: bool = False) -> None:
         self._shows_checks = shows_checks
-        """True if the URLs of checks are shown as in the log. A report goes to strangers, and hides them."""
+        """True if the URLs of checks are shown as in the log. A report is shared, so it hides them."""
         self._secrets: set[str] = set()
         """The values that are named as secrets."""
         self._suspects: set[str] = set()
