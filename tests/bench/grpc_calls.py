@@ -1,78 +1,93 @@
-"""Put and get one key over gRPC with nghttp2's h2load, which has no rate limit and costs little CPU time.
+"""Load etcd, or aisexec's gateway, with gRPC calls from a C client that costs little CPU time.
 
-The value has 256 bytes, and the gets are linearizable. Each node serves for a third of the run, because
-etcd's followers forward calls to the leader.
+The values have 256 bytes, and the gets are linearizable. The client checks the status of every call, and that
+every transaction has succeeded.
 """
 
 from __future__ import annotations
 
-import re
-import shutil
-import struct
 import subprocess
-import tempfile
 from pathlib import Path
+from typing import NamedTuple
 
+from aisexec_tools.bench.build import compiled
 from aisexec_tools.bench.figures import BenchError
-from aisexec_tools.gateway.messages import CLASSES
 from tests.bench import systems
 from tests.bench.counts import DAEMONS, GATEWAYS, Figures, Meter, per_operation
 from tests.bench.plan import NODES, OURS
+from tests.bench.ring import CLIENTS
 from tests.bench.systems import ETCD_PORT, NICE, TIMEOUT, System
 
-KEY, VALUE = b"h2load", bytes(256)
-CALLS = {"put": ("Put", {"key": KEY, "value": VALUE}), "get": ("Range", {"key": KEY})}
-"""The gRPC method and the request of each call. The get is linearizable."""
-IN_FLIGHT = (1, 16, 256)
-CONNECTIONS = 200
-"""The connections of the run with one put in flight on each."""
-PREFIX = struct.Struct("!xI")
-WARMUP_CALLS = 20
+SOURCES = Path(__file__).parent / "grpc_client"
+PACKAGES = "apt-get install gcc libc6-dev libnghttp2-dev"
+PUT, GET, TXN = "put", "get", "txn"
+WARMUP_SECONDS = 0.1
 
 
-def measure(call: str, in_flight: int, connections: int, system: System, seconds: float) -> Figures:
-    """Return the rate of calls with `in_flight` on each connection, and the counts for each call.
+class Load(NamedTuple):
+    """The calls of a run. `in_flight` counts for each connection. Each stream of TXN has its own key."""
+
+    call: str
+    in_flight: int = 1
+    connections: int = 1
+    keys: int = 1
+    value_bytes: int = 256
+
+    @property
+    def name(self) -> str:
+        call = "compare and put" if self.call == TXN else self.call
+        keys = f" of {self.keys:,} keys" if self.keys > 1 else ""
+        if self.connections > 1:
+            return f"gRPC {call}{keys}, {self.connections} connections"
+        return f"gRPC {call}{keys}, {self.in_flight} call{'s' * (self.in_flight > 1)} in flight"
+
+
+LOADS = (
+    # The part `trips` has the single put.
+    *(Load(PUT, in_flight) for in_flight in (16, 256)),
+    *(Load(call, in_flight) for call in (GET, TXN) for in_flight in (1, 16, 256)),
+    Load(PUT, connections=200),
+    # This load comes last, because its keys stay in the store.
+    Load(PUT, 256, keys=20_000),
+)
+
+
+def measure(load: Load, system: System, seconds: float) -> Figures:
+    """Return the rate of calls, and the counts for each call."""
+    with systems.with_gateways(system) as served:
+        warm_up(served, load)
+        groups = {DAEMONS: served.daemons, GATEWAYS: served.gateways}
+        meter = Meter(groups, system.network.hosts[1] if system.kind == OURS else None)
+        calls, elapsed = run_on_each_node(served, load, seconds)
+        counts = per_operation(meter.stop(), calls)
+        cpu = sum(counts.get(f"{group}_cpu", 0.0) for group in groups)
+        return {"rate": calls / elapsed, "all_cpu": cpu} | counts
+
+
+def warm_up(system: System, load: Load) -> None:
+    """Let each node serve some puts, which also write the key that a get reads."""
+    run_on_each_node(system, load._replace(call=PUT), WARMUP_SECONDS)
+
+
+def run_on_each_node(system: System, load: Load, seconds: float) -> tuple[float, float]:
+    """Return the number of answered calls, and the seconds that they took.
 
     Each node serves for an equal time, because etcd's leader is faster than its followers.
     """
-    hosts = system.network.hosts
-    with systems.with_gateways(system) as served:
-        for node in hosts:
-            h2load(served, node, "put", f"--requests={WARMUP_CALLS}")
-        groups = {DAEMONS: served.daemons, GATEWAYS: served.gateways}
-        options = [f"--duration={1000 * seconds / NODES:.0f}ms", f"--max-concurrent-streams={in_flight}"]
-        options.append(f"--clients={connections}")
-        meter = Meter(groups, hosts[1] if system.kind == OURS else None)
-        calls = sum(h2load(served, node, call, *options) for node in hosts)
-        counts = per_operation(meter.stop(), calls)
-        cpu = sum(counts.get(f"{group}_cpu", 0.0) for group in groups)
-        return {"rate": calls / seconds, "all_cpu": cpu} | counts
-
-
-def h2load(system: System, node: int, call: str, *options: str, **changed: bytes) -> int:
-    """Run h2load on a node, and return the number of answered calls. `changed` replaces request fields."""
-    if not shutil.which("h2load"):
-        raise BenchError("install nghttp2-client to run h2load")
-    method, fields = CALLS[call]
-    request = CLASSES[f"{method}Request"](**fields | changed).SerializeToString()
-    with tempfile.NamedTemporaryFile() as body:
-        Path(body.name).write_bytes(PREFIX.pack(len(request)) + request)
-        words = [
-            *NICE, "h2load", *options, f"--data={body.name}", "--header=content-type: application/grpc",
-            "--header=te: trailers", f"http://{system.address(node)}:{ETCD_PORT}/etcdserverpb.KV/{method}",
-        ]  # fmt: skip
-        command = system.network.hosts[node].enter(words)
+    program = compiled("grpc", SOURCES, ["-lnghttp2"], PACKAGES, CLIENTS)
+    numbers = load.keys, load.value_bytes, load.connections, load.in_flight, seconds / NODES
+    calls = elapsed = 0.0
+    for node, host in system.network.hosts.items():
+        words = [*NICE, *map(str, (program, system.address(node), ETCD_PORT, load.call, *numbers))]
         try:
-            done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+            done = subprocess.run(
+                host.enter(words), capture_output=True, text=True, timeout=seconds + TIMEOUT, check=False
+            )
         except subprocess.TimeoutExpired:
-            raise BenchError("h2load does not end") from None
-    return answered_calls(call, done.stdout + done.stderr)
-
-
-def answered_calls(call: str, output: str) -> int:
-    """Parse h2load's output. It counts a gRPC error as a success, but such an answer has no data."""
-    found = re.search(r"(?s) ([1-9]\d*) succeeded, 0 failed.* \((\d+)\) data", output)
-    answer_bytes_min = PREFIX.size + (len(VALUE) if call == "get" else 0)
-    if not found or int(found[2]) < int(found[1]) * answer_bytes_min:
-        raise BenchError(f"h2load's calls have failed: {output[-1000:]}")
-    return int(found[1])
+            raise BenchError("the gRPC client does not end") from None
+        if done.returncode:
+            raise BenchError(f"the gRPC calls have failed: {done.stderr[-1000:]}")
+        answered, taken = map(float, done.stdout.split())
+        calls += answered
+        elapsed += taken
+    return calls, elapsed

@@ -5,8 +5,8 @@ if the gateway misses its goal. Needs root, etcd (see tests.bench.systems) and K
 
 16 clients create 10,000 ConfigMaps of 1 kB while 100 clients watch them. AISEXEC_KUBERNETES names the
 directory of Kubernetes' programs, if they are not on PATH. kube-apiserver answers a consistent list from its
-cache with the gateway, or with etcd 3.4.31, 3.5.13 or later. Debian 12's etcd is older, so the list is timed
-separately.
+cache with the gateway, or with etcd 3.5.13 or later. The list is timed separately, because an older etcd
+answers it itself.
 """
 
 from __future__ import annotations

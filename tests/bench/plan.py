@@ -307,7 +307,11 @@ CURVE_GOAL = Goal(1.0)
 LINK_GOAL = Goal(0.92)
 """The share of the link's bit rate that carries payload."""
 GRPC_GOAL = Goal(1.0)
-GRPC_GOALS = {"gRPC put, 256 calls in flight": Goal(1.3), "gRPC get, 256 calls in flight": Goal(1.2)}
+GRPC_GOALS = {
+    "gRPC put, 256 calls in flight": Goal(2.0),
+    "gRPC put of 20,000 keys, 256 calls in flight": Goal(1.6),
+    "gRPC compare and put, 256 calls in flight": Goal(1.3),
+}
 """The runs whose ratio to etcd has a higher goal."""
 GRPC_CPU_GOAL = Goal(1.05, at_least=False)
 """The CPU time of all daemons and gateways for a call, as a ratio to the previous release."""

@@ -58,6 +58,7 @@ from tests.bench.rows import (
     summary_rows,
     unit_rows,
 )
+from tests.bench.systems import etcd_version
 from tests.bench.trips.tables import tables as trip_tables
 
 COUNTS = {
@@ -326,6 +327,7 @@ def machine() -> dict[str, object]:
         "kernel": platform.release(),
         "Python": platform.python_version(),
         "corosync": corosync.splitlines()[0] if corosync else "unknown",
+        "etcd": ".".join(map(str, etcd_version())) or "unknown",
         "load at start": " ".join(f"{load:.2f}" for load in os.getloadavg()),
     }
 

@@ -1,7 +1,8 @@
 """Run three nodes of aisexec, etcd, Redis or NATS JetStream for Python clients.
 
 Needs root, Debian's etcd-server, redis-server and nats-server, and `pip install redis hiredis nats-py`.
-Variables such as AISEXEC_ETCD and AISEXEC_REDIS_SERVER name other programs.
+Variables such as AISEXEC_ETCD and AISEXEC_REDIS_SERVER name other programs. etcd must be 3.5 or later. On
+Debian 12, unpack Debian 13's etcd-server with `dpkg-deb -x`, and set AISEXEC_ETCD to its usr/bin/etcd.
 """
 
 from __future__ import annotations
@@ -34,6 +35,8 @@ NATS_PORT, NATS_PEER_PORT = 4222, 6222
 REDIS_PORT = 6379
 LOOPBACK = "127.0.0.1"
 TIMEOUT = 60.0
+ETCD_OLDEST = 3, 5
+"""etcd 3.4 has only about a third of this version's rate for gets and transactions."""
 _PREFER = f'[ ! -e /proc/self/autogroup ] || echo {CLIENT_NICE} > /proc/self/autogroup; exec "$@"'
 NICE = ("setsid", "nice", "-n", str(CLIENT_NICE), "sh", "-c", _PREFER, "sh")
 """Command prefix for all processes except the aisexec daemons, which use real-time priority. See `prefer`."""
@@ -111,6 +114,13 @@ PEERS = {
 }
 
 
+def etcd_version() -> tuple[int, ...]:
+    """Return the numbers of etcd's version, or none if etcd is not installed."""
+    path = PEERS[ETCD].path()
+    found = path and re.search(r"etcd Version: (\d+)\.(\d+)\.(\d+)", command(path, "--version"))
+    return tuple(map(int, found.groups())) if found else ()
+
+
 def missing(kind: str) -> str:
     """Return what must be installed to measure a system, or "" if nothing is missing."""
     if kind in (OURS, BEFORE, PREVIOUS, *ON_KNET.values()):
@@ -121,6 +131,8 @@ def missing(kind: str) -> str:
         return "" if Path("/usr/include/intel-ipsec-mb.h").exists() else "libipsec-mb-dev"
     if PEERS[kind].path() is None:
         return f"the program {PEERS[kind].program}"
+    if kind == ETCD and etcd_version() < ETCD_OLDEST:
+        return "etcd 3.5 or later (see tests/bench/systems.py)"
     return "" if importlib.util.find_spec(PEERS[kind].module) else f"the Python module {PEERS[kind].module}"
 
 

@@ -1,10 +1,9 @@
-"""The runs with Python clients, etcdctl or h2load, which compare aisexec with etcd, Redis and NATS."""
+"""The runs with Python or gRPC clients, or etcdctl, which compare aisexec with etcd, Redis and NATS."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from itertools import product
 from typing import NamedTuple
 
 from tests.bench import (
@@ -52,12 +51,6 @@ def _jobs(workers: int, batch: int) -> Workload:
     return Workload(Part.OTHERS, name, (REDIS, NATS), partial(others.measure_jobs, workers, batch))
 
 
-def _grpc(call: str, in_flight: int, connections: int = 1) -> Workload:
-    load = f"{connections} connections" if connections > 1 else f"{_many(in_flight, 'call')} in flight"
-    measure = partial(grpc_calls.measure, call, in_flight, connections)
-    return Workload(Part.STORE, f"gRPC {call}, {load}", (ETCD,), measure)
-
-
 def _call_cost(call: call_costs.Call) -> Workload:
     peers = tuple(dict.fromkeys((call.peer, PREVIOUS)))
     return Workload(Part.CALLS, call.name, peers, partial(call_costs.measure, call))
@@ -68,10 +61,8 @@ def _everyday(load: everyday.Load) -> Workload:
     return Workload(Part.EVERYDAY, load.name, peers, partial(everyday.measure, load))
 
 
-GRPC_WORKLOADS = (
-    # The part `trips` has the single put.
-    *(_grpc(*run) for run in product(grpc_calls.CALLS, grpc_calls.IN_FLIGHT) if run != ("put", 1)),
-    _grpc("put", 1, grpc_calls.CONNECTIONS),
+GRPC_WORKLOADS = tuple(
+    Workload(Part.STORE, load.name, (ETCD,), partial(grpc_calls.measure, load)) for load in grpc_calls.LOADS
 )
 DURABLE_JOBS = Workload(Part.OTHERS, "durable jobs, one at a time", (), durable_jobs.measure)
 WORKLOADS = (

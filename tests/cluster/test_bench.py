@@ -13,11 +13,13 @@ from aisexec_tools.bench.build import client_command
 from aisexec_tools.bench.figures import BenchError
 from aisexec_tools.bench.member import Member
 from aisexec_tools.bench.wire import Mode, Senders
-from tests.bench import floor, report, ring, systems
+from libais import kv
+from tests.bench import floor, grpc_calls, report, ring, systems
 from tests.bench.plan import FLOOR, OURS, QUICK, STOCK, STREAMS, Effort, Part
 from tests.bench.ring import CLIENTS
 from tests.bench.rounds import Bench
-from tests.conftest import need, variant
+from tests.conftest import need, need_nghttp2, variant
+from tests.harness.inside import inside_namespace
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.rings import Rings
 from tests.harness.stalls import STALL
@@ -196,3 +198,17 @@ def test_the_floor_moves_plain_and_encrypted_datagrams() -> None:
         pytest.skip(f"install {lacking}")
     for point in (STREAMS[0], STREAMS[-1]):
         assert all(value > 0 for value in floor.measure(point, 0.2).values())
+
+
+def test_the_grpc_client_counts_only_calls_that_succeed(tmp_path: Path) -> None:
+    need("aaa")
+    need_nghttp2()
+    if not Path("/usr/include/nghttp2/nghttp2.h").exists():
+        pytest.skip("install libnghttp2-dev")
+    with systems.start(OURS, tmp_path) as started, systems.with_gateways(started) as system:
+        with pytest.raises(BenchError, match="a call has ended with status 0"):  # the key is missing
+            grpc_calls.run_on_each_node(system, grpc_calls.Load(grpc_calls.GET), 0.1)
+        loads = grpc_calls.Load(grpc_calls.PUT, 16, keys=10), grpc_calls.Load(grpc_calls.TXN, 16)
+        calls = sum(grpc_calls.run_on_each_node(system, load, 0.1)[0] for load in loads)
+        with inside_namespace(system.network.hosts[1].name), kv.Handle(retry_for=TIMEOUT) as store:
+            assert sum(entry.version for entry in store.list(b"/").entries) == calls

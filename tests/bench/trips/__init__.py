@@ -9,6 +9,6 @@ One client on node 1 makes one call at a time. `calls` defines the rows, and the
 workloads. Redis gives a like guarantee: a change is followed by `WAIT 1` wherever aisexec waits for other
 nodes, and all three servers sync each write in the durable rows.
 
-CPU time is summed over the servers, the gateways and the clients, except for h2load. Ordered messages are
-the messages of all services that node 2 delivers, however many of them share a frame.
+CPU time is summed over the servers, the gateways and the clients, except for the gRPC client. Ordered
+messages are the messages of all services that node 2 delivers, however many of them share a frame.
 """

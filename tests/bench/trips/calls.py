@@ -19,7 +19,7 @@ class Driver(Enum):
     """A C program with libais. Redis gets the Python client."""
     COROSYNC_C = auto()
     """A C program with corosync's libraries."""
-    H2LOAD = auto()
+    GRPC = auto()
     AISCTL = auto()
 
 
@@ -73,7 +73,7 @@ CALLS = (
         Call("`kv.put`", "put", REDIS, is_durable=True),
         Call("durable dictionary write", "write", REDIS, _rate(1, OURS, "put"), is_durable=True),
         Call("volatile dictionary write", "volatile_write", REDIS, _NO_SLOWER),
-        Call("put over gRPC", "put_over_grpc", ETCD, _rate(1, ETCD), Driver.H2LOAD),
+        Call("put over gRPC", "put_over_grpc", ETCD, _rate(1, ETCD), Driver.GRPC),
         Call("durable job", "durable_job", REDIS, _rate(1.4, REDIS), is_durable=True),
         Call("volatile job", "job", REDIS, _rate(1, REDIS)),
         Call("`saMsgMessageSend`", "send", REDIS, _rate(1, REDIS), server="read"),

@@ -11,7 +11,7 @@ from tests.bench.trips.calls import CALLS, Call, Driver, Target
 PEER = "peer"
 NAMES = {REDIS: "Redis", PREVIOUS: "the previous release"}
 COLUMNS = {
-    (Driver.PYTHON, Driver.QUEUE_C, Driver.H2LOAD): {
+    (Driver.PYTHON, Driver.QUEUE_C, Driver.GRPC): {
         "rate": "Per second",
         "cpu": "CPU µs",
         "rotations": "Rotations",

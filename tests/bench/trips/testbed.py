@@ -80,7 +80,7 @@ class Testbed(contextlib.ExitStack):
             return self._list_state(kind)
         system = self._system(kind, call)
         try:
-            return (self._with_h2load if call.driver is Driver.H2LOAD else self._with_clients)(call, system)
+            return (self._with_grpc if call.driver is Driver.GRPC else self._with_clients)(call, system)
         except BenchError:
             # The clients may be in the middle of a run.
             while self._programs:
@@ -100,17 +100,13 @@ class Testbed(contextlib.ExitStack):
             server.answer()
         return figures
 
-    def _with_h2load(self, call: Call, system: System) -> Figures:
-        """Each node serves for an equal time, because etcd's leader is faster than its followers."""
+    def _with_grpc(self, call: Call, system: System) -> Figures:
+        load = grpc_calls.Load(grpc_calls.PUT, value_bytes=call.size)
+        grpc_calls.warm_up(system, load)
         seconds = self._effort.seconds
-
-        def put(option: str) -> int:
-            hosts, value = system.network.hosts, bytes(call.size)
-            return sum(grpc_calls.h2load(system, node, "put", option, value=value) for node in hosts)
-
-        put(f"--requests={grpc_calls.WARMUP_CALLS}")
-        duration = f"--duration={1000 * seconds / NODES:.0f}ms"
-        return _counted(system, GATEWAYS, system.gateways, lambda: (put(duration), seconds))
+        return _counted(
+            system, GATEWAYS, system.gateways, lambda: grpc_calls.run_on_each_node(system, load, seconds)
+        )
 
     def _list_state(self, kind: str) -> Figures:
         """All releases list the same state, which a single node of this checkout keeps."""
@@ -149,7 +145,7 @@ class Testbed(contextlib.ExitStack):
             if syncs:
                 durable_jobs.sync_each_write(started)
             self._systems[key] = started
-        if call.driver is Driver.H2LOAD and not self._systems[key].gateways:
+        if call.driver is Driver.GRPC and not self._systems[key].gateways:
             self._systems[key] = self.enter_context(systems.with_gateways(self._systems[key]))
         return self._systems[key]
 

@@ -11,7 +11,7 @@ import pytest
 
 from aisexec_tools.bench.figures import BenchError
 from libais.errors import TryAgainError
-from tests.bench import check_perf, everyday, grpc_calls, pause, report, systems, workloads
+from tests.bench import check_perf, everyday, pause, report, systems, workloads
 from tests.bench.__main__ import parse
 from tests.bench.library_rows import everyday_rows
 from tests.bench.plan import (
@@ -80,7 +80,7 @@ def test_the_summary_selects_exactly_the_runs_of_its_targets():
         (["--named", "store, 1 client"], [ETCD, OURS], 2),
         (["--named", "a lock each, 16", "a queue, 1 sender"], [REDIS, OURS], 4),
         (["--named", "gateway", "--alone"], [OURS], 2),
-        (["--named", "gRPC"], [ETCD, PREVIOUS, OURS], 18),
+        (["--named", "gRPC"], [ETCD, PREVIOUS, OURS], 30),
         (["--only", "others"], [REDIS, NATS, OURS, ETCD, PREVIOUS], 26),
     ],
 )
@@ -141,14 +141,13 @@ def test_an_everyday_row_has_the_base_that_its_goal_names():
     assert rows == [(95.0, 100.0, "yes"), (100.0, 140.0, "no")]
 
 
-def test_grpc_errors_do_not_count_as_answered_calls():
-    output = (
-        "requests: 20 total, 20 started, 20 done, 20 succeeded, 0 failed, 0 errored, 0 timeout\n"
-        "traffic: 6.64KB (6800) total, 84B (84) headers (space savings 91.60%), 5.96KB ({}) data\n"
-    )
-    assert grpc_calls.answered_calls("get", output.format(6100)) == 20
-    with pytest.raises(BenchError):
-        grpc_calls.answered_calls("get", output.format(0))
+@pytest.mark.parametrize(("version", "is_accepted"), [("3.4.23", False), ("3.5.16", True), ("3.10.0", True)])
+def test_the_peer_is_etcd_3_5_or_later(version, is_accepted, tmp_path, monkeypatch):
+    program = tmp_path / "etcd"
+    program.write_text(f"#!/bin/sh\necho 'etcd Version: {version}'\n")
+    program.chmod(0o755)
+    monkeypatch.setenv("AISEXEC_ETCD", str(program))
+    assert (systems.missing(ETCD) == "") == is_accepted
 
 
 PASSED = "PASS: Throughput is 957 writes/s\nPASS: Slowest request took 0.25s\nPASS: Stddev is 0.01s\nPASS\n"
