@@ -69,6 +69,9 @@ ROWS = {
     "publish": row(on(1, "publisher", count=100_000), on(2, "subscriber")),  # streaming
     "put": row(on(1, "putter")),  # the expected message of a client and of the disk
     "get": row(on(1, "getter")),
+    "pipelined_puts": row(on(1, "pipeliner", compares=False)),
+    "pipelined_txns": row(on(1, "pipeliner", compares=True)),
+    "dictionary_update": row(on(1, "updater")),
     "durable_write": row(on(1, "writer", durable=True)),
     "volatile_write": row(on(1, "writer", durable=False)),  # the expected message of a client
     "relock": row(on(1, "locker", has_new_names=False)),  # relocking

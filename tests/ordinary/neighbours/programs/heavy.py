@@ -9,7 +9,8 @@ import time
 import window
 
 import libais
-from libais import cmap, cpg, msg
+from libais import cmap, cpg, kv, msg
+from libais.errors import TryAgainError
 
 VALUE = bytes(100)
 PATTERN = "bulk"
@@ -119,6 +120,36 @@ def getter():
     with libais.connect() as cluster:
         cluster.kv.put(window.shared_name(), VALUE)
         return _loop(lambda _: cluster.kv.get(window.shared_name()))
+
+
+def pipeliner(compares, in_flight_max=256):
+    """Keep many puts in flight, as the gateway does. With `compares`, each is part of a transaction."""
+    keys = [f"{window.shared_name()}/{number}".encode() for number in range(in_flight_max)]
+    requests = [kv.Put(key, VALUE) for key in keys]
+    if compares:
+        conditions = [(kv.Compare(key, kv.Target.MOD, kv.Relation.NOT_EQUAL, -1),) for key in keys]
+        requests = [kv.Txn(one, (put,)) for one, put in zip(conditions, requests, strict=True)]
+    sent = answered = 0
+    with kv.Pipeline() as pipeline:
+        while window.is_open():
+            with contextlib.suppress(TryAgainError):
+                while sent - answered < in_flight_max:
+                    pipeline.send(requests[sent % in_flight_max])
+                    sent += 1
+            for answer in pipeline.events(0.001):
+                assert isinstance(answer.result, kv.Branch if compares else kv.Found), answer
+                answered += 1
+                if answered == sent:
+                    break
+    return window.report_sent(answered)
+
+
+def updater(keys=2000):
+    """Fill and clear a dictionary."""
+    items = {f"key{number}": VALUE for number in range(keys)}
+    with libais.connect() as cluster:
+        settings = cluster.settings(window.shared_name())
+        return _loop(lambda number: settings.clear() if number % 2 else settings.update(items))
 
 
 def writer(durable):
