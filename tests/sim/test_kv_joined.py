@@ -1,4 +1,4 @@
-"""Joined puts and gets behave like single ones, also under faults."""
+"""Joined operations behave like single ones, also under faults."""
 
 from unittest.mock import patch
 
@@ -7,16 +7,17 @@ import pytest
 from aisexec.node.connections import Connections
 from aisexec.services.data.kv import engine
 from aisexec.services.data.kv.catch_up import CatchUp, Copy
-from aisexec.services.data.kv.messages import Function
 from aisexec.services.data.kv.replica import Replica
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import pack_call
 from aisexec_tools.sim.cluster.clients import PROGRAMS
 from aisexec_tools.sim.programs.program import Pending
+from aisexec_tools.sim.services.kv.workload import Workload
 from tests.conftest import variant
 from tests.harness.shared.sim.kv_plans import THREE, TWO, checked, client, each, simulate
 from tests.harness.shared.sim.kv_servers import Servers, StoreClient
 from tests.harness.shared.sim.nodes import store_of
+from tests.sim.mutation_plans import SHRUNKEN
 
 UNKNOWN_LEASE = 99
 
@@ -28,8 +29,8 @@ def cluster(monkeypatch):
 
 
 @pytest.fixture
-def put_each():
-    with patch.object(Replica, "put_each", autospec=True, side_effect=Replica.put_each) as spy:
+def write_each():
+    with patch.object(Replica, "write_each", autospec=True, side_effect=Replica.write_each) as spy:
         yield spy
 
 
@@ -51,7 +52,7 @@ def restart(cluster, nodeid):
     node.start()
 
 
-def test_each_call_has_its_own_revision_event_and_error(cluster, put_each):
+def test_each_call_has_its_own_revision_event_and_error(cluster, write_each):
     caller, watcher = cluster.clients[1], cluster.clients[2]
     before = caller.ask(kv.Range(b"a")).revision
     assert watcher.ask(kv.Watch(b"a", b"c")) == kv.Done()
@@ -66,44 +67,71 @@ def test_each_call_has_its_own_revision_event_and_error(cluster, put_each):
     (changes,) = answers_of(cluster, watcher, 1)
     events = [(event.entry.mod_revision - before, event.entry.value) for event in changes.result.events]
     assert (changes.header.revision - before, events) == (3, [(1, b"1"), (2, b"2"), (3, b"3")])
-    assert put_each.call_count == 3
+    assert write_each.call_count == 3
     assert len({store_of(cluster, nodeid).replica.store.stamp for nodeid in cluster.nodes}) == 1
 
 
+def test_mixed_series_has_the_answers_of_single_calls(write_each, monkeypatch):
+    monkeypatch.setitem(PROGRAMS, kv.SERVICE_NAME, StoreClient)
+    requests, found = Workload("mixed").mixed_series(60), []
+    for together in 1, len(requests):
+        cluster, answers = Servers(3, "", ""), []
+        for first in range(0, len(requests), together):
+            send_together(cluster.clients[1], requests[first : first + together])
+            answers += answers_of(cluster, cluster.clients[1], together)
+        stores = [store_of(cluster, nodeid).replica.store for nodeid in cluster.nodes]
+        copies = [(store.stamp.calls, dict(store.entries), list(store.history)) for store in stores]
+        found.append(([(answer.header.revision, answer.result) for answer in answers], copies))
+        assert write_each.called == (together > 1)
+    assert found[0] == found[1]
+
+
+@pytest.mark.parametrize("last", [kv.Put(b"first", b"2"), kv.Delete(b"first")])
 @pytest.mark.parametrize(("is_application", "stored"), [(True, 2), (False, 4)])
-def test_joined_puts_have_the_rights_of_their_client(cluster, put_each, monkeypatch, is_application, stored):
-    for function, keys in (Function.APPLICATION_PUTS, 3), (Function.RESERVE_PUTS, 5):
-        monkeypatch.setitem(engine.WRITE_LIMITS, function, engine.WRITE_LIMITS[function]._replace(keys=keys))
+def test_joined_writes_have_their_rights(cluster, write_each, monkeypatch, is_application, stored, last):
+    for function, limits in engine.WRITE_LIMITS.items():
+        keys = 5 if function.name.startswith("RESERVE") else 3
+        monkeypatch.setitem(engine.WRITE_LIMITS, function, limits._replace(keys=keys))
     with patch.object(Connections, "is_application", return_value=is_application):
         caller = cluster.admit(cluster.nodes[1], 5000, kv.SERVICE_NAME, StoreClient)
-    send_together(caller, [*(kv.Put(b"%d" % number) for number in range(6)), kv.Put(b"first", b"2")])
-    is_refused = [one.result == kv.Failure(kv.Error.NO_SPACE) for one in answers_of(cluster, caller, 7)]
-    assert is_refused == [False] * stored + [True] * (6 - stored) + [False]
-    assert put_each.call_count == 3
+    send_together(caller, [*(kv.Put(b"%d" % number) for number in range(6)), kv.Range(b"0"), last])
+    is_refused = [isinstance(one.result, kv.Failure) for one in answers_of(cluster, caller, 8)]
+    assert is_refused == [False] * stored + [True] * (6 - stored) + [False] * 2
+    assert write_each.call_count == 3
 
 
-def test_puts_that_were_joined_before_a_member_restarted_go_once(cluster, put_each):
-    caller = cluster.clients[1]
+@pytest.mark.parametrize(("is_older", "is_wrapped", "batches"), [(0, 1, 3), (1, 0, 3), (1, 1, 0)])
+def test_writes_that_were_joined_before_a_restart_go_once(cluster, write_each, is_older, is_wrapped, batches):
+    """A member that comes back with the previous release gets joined puts, but single transactions."""
+    caller, puts = cluster.clients[1], [kv.Put(b"a", b"%d" % number) for number in range(3)]
     with patch.object(engine.KeyValue, "_may_send", False):
-        send_together(caller, [kv.Put(b"a", b"%d" % number) for number in range(3)])
+        send_together(caller, [kv.Txn((), (put,)) if is_wrapped else put for put in puts])
         cluster.pass_time(0.1)
         (call,) = store_of(cluster, 1)._clients.calls.unsent.values()
         assert call.joined
+        cluster.nodes[3].is_previous_release = is_older
         restart(cluster, 3)
         assert cluster.wait(lambda: all(store_of(cluster, one).is_complete for one in (1, 3)), 5)
     store_of(cluster, 1)._send_calls()
     cluster.nodes[1].carry_out()
     assert [answer.call for answer in answers_of(cluster, caller, 3)] == [0, 1, 2]
-    (entry,) = cluster.clients[2].ask(kv.Range(b"a")).entries
-    assert (entry.value, entry.version, put_each.call_count) == (b"2", 3, 3)
+    entries = [store_of(cluster, one).replica.store.entries[b"a"] for one in cluster.nodes]
+    assert ({(one.value, one.version) for one in entries}, write_each.call_count) == ({(b"2", 3)}, batches)
 
 
-def series(nodes, begin, count, interval):
+def test_transactions_that_were_sent_before_an_old_node_came_are_split():
+    """The plan is that of the planted fault, which shows that the first ring voids the message."""
+    calls = checked(simulate((SHRUNKEN / "kv-resent-too-new.plan").read_text()))
+    assert all(call.is_served for call in calls)
+    assert any(isinstance(call.request, kv.Txn) for call in calls)
+
+
+def series(nodes, begin, count, interval, verb="mixed"):
     """Return clients that each send a series at every interval."""
     plan = "".join(client(begin - 0.5, node, "watch") for node in nodes)
     for node in nodes:
         program = f"{node} {round((begin - 0.5) * 100)}"
-        plan += "".join(f"{begin + step * interval:.4f} kv.series {program} 2\n" for step in range(count))
+        plan += "".join(f"{begin + step * interval:.4f} kv.{verb} {program} 4\n" for step in range(count))
     return plan
 
 
@@ -118,21 +146,22 @@ def series(nodes, begin, count, interval):
     ],
     ids=["crash", "partition", "power cut", "pause", "restart"],
 )
-def test_joined_calls_pass_the_checkers_under_a_fault(fault, put_each):
+def test_joined_calls_pass_the_checkers_under_a_fault(fault, write_each):
     plan = THREE + "heal 9\n" + series((1, 2, 3), 2, 6, 0.003) + fault
     checked(simulate(plan + "".join(client(13, node, "read") for node in (1, 2, 3))))
-    assert put_each.called
+    assert write_each.called
 
 
-def test_two_servers_keep_joined_puts_through_a_power_cut(put_each):
+def test_two_servers_keep_joined_puts_through_a_power_cut(write_each):
     plan = TWO + "heal 6\n" + series((1, 2), 2, 6, 0.003) + each(2.0125, "unplug", (1, 2))
     checked(simulate(plan + each(3, "start", (1, 2)) + client(9, 2, "read")))
-    assert put_each.called
+    assert write_each.called
 
 
-def test_node_that_copies_the_store_repeats_joined_puts():
+@pytest.mark.parametrize(("verb", "kind"), [("series", kv.Put), ("mixed", kv.Txn)])
+def test_node_that_copies_the_store_repeats_joined_writes(verb, kind):
     plan = THREE + "heal 9\n0 slow-data 1 0.05\n" + client(1, 1, "put y 20000") + "2 lose 3\n2.1 start 3\n"
-    simulation, stamps = simulate(plan + series((1,), 3, 10, 0.1) + client(8, 3, "read")), []
+    simulation, stamps = simulate(plan + series((1,), 3, 10, 0.1, verb) + client(8, 3, "read")), []
     network = simulation.network
     network.later(8, lambda: stamps.extend(store_of(network, one).replica.store.stamp for one in (1, 3)))
     with (
@@ -141,5 +170,5 @@ def test_node_that_copies_the_store_repeats_joined_puts():
     ):
         checked(simulation)
     assert stamps[0] == stamps[1]
-    assert sum(isinstance(call.args[1], kv.Put) for call in keep.call_args_list) >= 2
-    assert {call.kwargs["count"] for call in on_calls.call_args_list} >= {2}, "each put takes memory"
+    assert sum(isinstance(call.args[1], kind) for call in keep.call_args_list) >= 2
+    assert max(call.kwargs["count"] for call in on_calls.call_args_list) >= 2, "each write takes memory"

@@ -8,7 +8,6 @@ import pytest
 from aisexec.node.connections import Connections
 from aisexec.services.data.kv.catch_up import CatchUp
 from aisexec.services.data.kv.engine import WRITE_LIMITS
-from aisexec.services.data.kv.messages import Function
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import pack_call
 from aisexec_tools.sim.cluster.clients import PROGRAMS
@@ -29,7 +28,7 @@ GROWTH = {
 def cluster(monkeypatch):
     monkeypatch.setitem(PROGRAMS, kv.SERVICE_NAME, StoreClient)
     for function, limits in WRITE_LIMITS.items():
-        factor = 2 if function in (Function.RESERVE_WRITE, Function.RESERVE_PUTS) else 1
+        factor = 2 if function.name.startswith("RESERVE") else 1
         small = limits._replace(keys=6 * factor, size=5000 * factor, leases=3 * factor)
         monkeypatch.setitem(WRITE_LIMITS, function, small)
     return Servers(3, "", "")

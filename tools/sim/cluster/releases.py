@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
-from typing import ClassVar, Final
+from typing import Any, ClassVar, Final
 from unittest.mock import patch
 
 from aisexec.limits import SYNC_SERVICES_MAX
@@ -20,6 +20,8 @@ from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.configuration.definitions.engine import Definitions
 from aisexec.services.configuration.reload import Reload
 from aisexec.services.data.evs.engine import Evs
+from aisexec.services.data.kv.engine import KeyValue
+from aisexec.services.data.kv.messages import Function
 from aisexec_tools.sim.cluster.watched import WatchedExecutive
 
 COROSYNC_SERVICES: Final = range(8)
@@ -27,6 +29,8 @@ COROSYNC_SERVICES: Final = range(8)
 
 LEVEL_AT: Final = SYNC_SERVICES_MAX - len(AISEXEC_MARK) - 3
 """The place of the protocol level in a service list. The other words that aisexec adds follow it."""
+
+NEW_STORE_MESSAGES: Final = Function.APPLICATION_WRITES, Function.RESERVE_WRITES
 
 
 class _AbsentEvs(Evs):
@@ -106,7 +110,17 @@ class PreviousExecutive(WatchedExecutive):
     """An executive whose service list has the protocol level of the previous release.
 
     It runs today's code. All members, this one included, find that level in `Context.protocol_level`.
+    Its store has no handlers for the messages that the previous release lacks.
     """
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        messages = KeyValue.messages
+
+        def old_messages(service: KeyValue) -> Mapping[int, Message]:
+            return {kind: one for kind, one in messages(service).items() if kind not in NEW_STORE_MESSAGES}
+
+        with patch.object(KeyValue, "messages", old_messages):
+            super().__init__(*arguments, **options)
 
     def multicast_sync(self, message: bytes) -> bool:
         if EXEC_HEADER.unpack(message).id == SyncMessage.SERVICE_BUILD:

@@ -13,6 +13,12 @@ order. A client's write therefore carries a deadline (`TIMED_CALL` in aisexec_ip
 answers TIMEOUT if it handles the request, or its last part, after that time. Other nodes never see the
 deadline.
 
+A node joins the small operations that one client has sent in a row (joining.py). Their writes share one
+message and one position, and the stamp counts each. A receiver checks the whole message before it applies any
+write. The reads among them stay with the sender, and the commit of that position covers them. Below
+LEVEL_2_2_0, only puts share a message. The sender checks the level whenever it sends a call, also again, and
+splits the call if necessary. If joined calls fail, each gets the error that it would get alone.
+
 The kind of a write's message selects its limits, so only the sender needs to know the client's rights. Above
 the limit of keys or bytes, a write fails only if it adds to the excess. The journal and transfers hold
 results, to which no limit applies.

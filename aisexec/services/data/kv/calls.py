@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from operator import attrgetter
 from typing import Final
 
 from aisexec.services.base.service import Context
@@ -51,14 +52,28 @@ class Call:
     is_applied: bool = False
     """True if this node has applied it, and waits until that is committed."""
 
+    @property
+    def is_in_doubt(self) -> bool:
+        """True if it may have changed some node's store."""
+        return self.is_sent and self.function is Function.WRITE
+
     def split(self) -> list[Call]:
         """Return a call for each request."""
         if self.joined is None:
             return [self]
         calls = []
-        for serial, (number, request, body) in enumerate(zip(*self.joined, strict=True), self.serial):
-            caller = Caller(self.caller.client, number)
-            calls.append(replace(self, serial=serial, caller=caller, request=request, body=body, joined=None))
+        numbers, requests, bodies, writes, _ = self.joined
+        for place, number in enumerate(numbers):
+            single = replace(
+                self,
+                serial=self.serial + place,
+                caller=Caller(self.caller.client, number),
+                request=requests[place],
+                function=Function.WRITE if writes[place] else Function.READ,
+                body=bodies[place],
+                joined=None,
+            )
+            calls.append(single)
         return calls
 
 
@@ -148,11 +163,29 @@ class Calls:
         self.urgent.clear()
         self.unsent = OrderedDict(pair for pair in self._calls.items() if not pair[1].is_applied)
 
+    def split(self, is_split: Callable[[Call], bool]) -> None:
+        """Replace some joined calls by single ones, in their places. The store must not have applied them."""
+        calls, unsent = OrderedDict[int, Call](), OrderedDict[int, Call]()
+        for call in self._calls.values():
+            singles = [call]
+            if call.joined is not None and is_split(call):
+                assert not call.is_applied
+                singles = call.split()
+                for _ in singles[1:]:
+                    self.pipelines.on_call(call.caller.client)
+            for single in singles:
+                calls[single.serial] = single
+                if call.serial in self.unsent:
+                    unsent[single.serial] = single
+        self._calls, self.unsent = calls, unsent
+
     def on_store_replaced(self) -> None:
         """Give up the writes that the other store may or may not have, and have all reads repeated."""
-        for call in list(self._calls.values()):
+        for call in self._calls.values():
             call.is_applied = False
-            if call.is_sent and call.function is Function.WRITE:
+        self.split(attrgetter("is_in_doubt"))
+        for call in list(self._calls.values()):
+            if call.is_in_doubt:
                 self.end(call, Error.TIMEOUT)
 
     def on_quorum_lost(self) -> None:
@@ -162,8 +195,9 @@ class Calls:
 
     def give_up(self, call: Call) -> None:
         """End a call for lack of quorum. A write that has been sent may take effect in another partition."""
-        may_take_effect = call.is_sent and call.function is Function.WRITE
-        self.end(call, Error.TIMEOUT if may_take_effect else Error.NO_QUORUM)
+        self.remove(call)
+        for single in call.split():
+            self._fail(single.caller, Error.TIMEOUT if single.is_in_doubt else Error.NO_QUORUM)
 
     def end(self, call: Call, error: Error) -> None:
         """Answer a call with an error."""

@@ -39,6 +39,9 @@ class Function(IntEnum):
     """One byte that is 1 in the last part, and a TIME for some keys with a ttl."""
     RELEASE = 12
     """The LEASE_IDs of leases that end if they have no keys."""
+    APPLICATION_WRITES = 13
+    """Like APPLICATION_PUTS, but also with deletions and transactions. Both kinds need LEVEL_2_2_0."""
+    RESERVE_WRITES = 14
 
 
 SERIAL: Final = struct.Struct("<Q")

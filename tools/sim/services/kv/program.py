@@ -27,6 +27,7 @@ class KvProgram(Caller):
     verbs: ClassVar[Mapping[str, str]] = {
         "work": "NODE PID COUNT DELAY: make COUNT random calls, one every DELAY",
         "series": "NODE PID COUNT: send COUNT puts and then COUNT gets at once, which the daemon can join",
+        "mixed": "NODE PID COUNT: the same with COUNT puts, gets, deletions and transactions in any order",
         "put": "NODE PID KEY SIZE: write a value of SIZE bytes",
         "delete": "NODE PID KEY END: delete the keys from KEY up to END",
         "read": "NODE PID: read all keys, the leases and the status",
@@ -80,6 +81,10 @@ class KvProgram(Caller):
 
     def want_series(self, count: str) -> None:
         for request in self._workload.series(int(count)):
+            self._send(request)
+
+    def want_mixed(self, count: str) -> None:
+        for request in self._workload.mixed_series(int(count)):
             self._send(request)
 
     def want_put(self, key: str, size: str) -> None:

@@ -14,7 +14,8 @@ def draw_work(worker: Worker) -> list[Step]:
         steps.append(worker.step("kv.lease", draw.choice("abc"), 2, draw.randrange(3), at=at))
     chance = draw.random()
     if chance > 0.5:  # the time varies, so that some series meet the faults and the ended leases
-        steps.append(worker.step("kv.series", 3, at=at + 2 * (chance - 0.5) * count * delay))
+        verb, calls = ("kv.series", 3) if int(chance * 100) % 3 == 0 else ("kv.mixed", 6)
+        steps.append(worker.step(verb, calls, at=at + 2 * (chance - 0.5) * count * delay))
     if 0.2 < chance < 0.6:
         steps.append(worker.step("kv.ttl", "d", 2, 4, 2 * delay, at=at))
     if 0.3 < chance < 0.7:  # a paused daemon then reads some writes too late

@@ -75,9 +75,7 @@ class Workload:
             case "read" | "old":
                 return self._read(self._recent() if kind == "old" else 0)
             case "swap":
-                key = draw.choice(KEYS + PERMANENT)
-                unchanged = kv.Compare(key, Target.MOD, Relation.EQUAL, self._modified.get(key, 0))
-                return kv.Txn((unchanged,), (self._put(key),), (kv.Range(key),))
+                return self._swap(draw.choice(KEYS + PERMANENT))
             case "txn":
                 return self._txn(draw.sample(KEYS, len(KEYS)))
             case "compact":
@@ -94,6 +92,28 @@ class Workload:
         leases = [0, 0, 0, *self._leases]
         puts = [kv.Put(draw.choice(KEYS), self.value(), draw.choice(leases)) for _ in range(count)]
         return [*puts, *(kv.Range(draw.choice(KEYS)) for _ in range(count))]
+
+    def mixed_series(self, count: int) -> list[kv.Request]:
+        """Draw small operations of all kinds. The first is a transaction."""
+        draw = self._draw
+        found: list[kv.Request] = [self._swap(draw.choice(KEYS + PERMANENT))]
+        while len(found) < count:
+            key, other = draw.sample(KEYS, 2)
+            exists = kv.Compare(key, Target.VERSION, Relation.GREATER)
+            choices = (
+                kv.Put(key, self.value(), draw.choice([0, *self._leases]), True),
+                kv.Range(key),
+                kv.Delete(key, b"", True),
+                self._swap(key),
+                kv.Txn((exists,), (kv.Delete(key, b"", True), self._put(other)), (self._put(key),)),
+                kv.Txn((exists,), (kv.Range(key), kv.Range(other))),
+            )
+            found.append(draw.choice(choices))
+        return found
+
+    def _swap(self, key: bytes) -> kv.Txn:
+        unchanged = kv.Compare(key, Target.MOD, Relation.EQUAL, self._modified.get(key, 0))
+        return kv.Txn((unchanged,), (self._put(key),), (kv.Range(key),))
 
     def put_with_ttl(self, key: bytes, ttl: int, relation: Relation | None) -> kv.PutWithTtl:
         """Return a write with a new lease, on the condition that the key's version so relates to zero."""
