@@ -3,8 +3,21 @@
 from types import SimpleNamespace
 
 from aisexec_ipc import kv
+from aisexec_ipc.kv_filters import Filtered
 from aisexec_tools.gateway.grpc_server import GrpcConnection
 from aisexec_tools.gateway.limits import Budget
+
+
+def result_for(request):
+    """Return a result that fits a read or a write of keys, or None for another request."""
+    request = request.operation if isinstance(request, Filtered) else request
+    if isinstance(request, kv.Txn):
+        return kv.Branch(True, tuple(map(result_for, request.success)))
+    if isinstance(request, kv.Put):
+        return kv.Found(5, 0, ())
+    if isinstance(request, kv.Range | kv.Delete):
+        return kv.Found(5, 1, (kv.Entry(request.key, b"value", 2, 3, 1, 0),))
+    return None
 
 
 class Offline:
@@ -24,11 +37,11 @@ class Offline:
         """Do nothing: no watch ever begins."""
 
     def answer(self):
-        """Answer the reads and writes of single keys and ranges. Other calls stay open."""
+        """Answer the reads and writes of keys. Other calls stay open."""
         calls, self.calls = self.calls, []
         for request, callback in calls:
-            if isinstance(request, kv.Range | kv.Put | kv.Delete):
-                callback(kv.Answer(1, kv.Header(1, 1, 5, 1), kv.Found(5, 0, ())))
+            if (result := result_for(request)) is not None:
+                callback(kv.Answer(1, kv.Header(1, 1, 5, 1), result))
 
     def output(self):
         """Return all that the connection would write now."""

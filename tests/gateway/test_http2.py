@@ -1,8 +1,10 @@
 """The gateway's HTTP/2, which nghttp2 handles, against h2 as an independent client."""
 
+import math
 import select
 import shutil
 import subprocess
+import time
 from contextlib import closing
 from pathlib import Path
 from unittest.mock import Mock, call
@@ -128,9 +130,10 @@ def test_answer_after_the_goaway_of_a_go_client_is_dropped_quietly(monkeypatch):
     assert (log.mock_calls, pair.connection.is_finished(), pair.budget.used) == ([], True, 0)
 
 
-def test_answers_that_the_socket_has_not_taken_count_in_the_budget(monkeypatch):
-    """Answers skip their queues only until they fill SMALL_BYTES, which the first one does here."""
-    monkeypatch.setattr(limits, "SMALL_BYTES", 32)
+@pytest.mark.parametrize("at_once", [0, 32, grpc_server.AT_ONCE_BYTES])
+def test_answers_that_the_socket_has_not_taken_count_in_the_budget(monkeypatch, at_once):
+    """None, the first, or all of the answers skip their queues."""
+    monkeypatch.setattr(grpc_server, "AT_ONCE_BYTES", at_once)
     pair = Pair()
     for _ in range(3):
         pair.client.send_data(pair.open(), encode("kv/put", KEY), end_stream=True)
@@ -139,7 +142,20 @@ def test_answers_that_the_socket_has_not_taken_count_in_the_budget(monkeypatch):
     held = pair.budget.used
     events = pair.client.receive_data(pair.output())
     sizes = [len(event.data) for event in events if hasattr(event, "data")]
-    assert (len(sizes), held, pair.budget.used) == (3, sum(sizes[1:]), 0)
+    assert (len(sizes), held, pair.budget.used) == (3, sum(sizes), 0)
+
+
+def test_call_does_not_inherit_the_headers_of_an_earlier_one():
+    pair = Pair()
+    extras = [("hasleader", "true"), ("grpc-timeout", "5S")], [], [("grpc-timeout", "7S")]
+    for place, extra in enumerate(extras):
+        pair.client.send_headers(2 * place + 1, [*request_headers("kv/put"), *extra])
+    before = time.monotonic()
+    pair.exchange()
+    first, second, third = pair.connection._calls.values()
+    assert [one.needs_leader for one in (first, second, third)] == [True, False, False]
+    assert before + 5 <= first.deadline <= time.monotonic() + 5
+    assert (second.deadline, third.deadline) == (math.inf, pytest.approx(first.deadline + 2, abs=1e-3))
 
 
 @pytest.mark.tier("ci")

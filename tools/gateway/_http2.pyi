@@ -13,7 +13,7 @@ LAYOUT: Final[dict[str, int]]
 """What this module assumes about nghttp2.h, as C expressions with their values."""
 
 REQUEST: Final[int]
-"""The client has opened a stream. The event's value is a dict of the headers."""
+"""The client has opened a stream. The event's value is a tuple with a header's value for each of `names`."""
 DATA: Final[int]
 """The value is the next bytes of a stream. The client's windows are refilled without waiting for them."""
 END: Final[int]
@@ -34,8 +34,13 @@ def load() -> None:
 class Session:
     """Every method appends the frames that it causes to the output. All of them may raise Http2Error."""
 
-    def __init__(self, streams_max: int, header_bytes_max: int, window: int) -> None:
-        """Begin the output with the settings. `window` is that of the connection and of each stream."""
+    def __init__(
+        self, streams_max: int, header_bytes_max: int, window: int, names: tuple[bytes, ...]
+    ) -> None:
+        """Begin the output with the settings. `window` is that of the connection and of each stream.
+
+        names: the headers that matter in a request. A missing one counts as empty.
+        """
 
     @property
     def is_open(self) -> bool:

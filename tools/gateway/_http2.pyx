@@ -6,7 +6,8 @@ The library's callbacks only record what has happened. They call neither the lib
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
-from libc.string cimport memcpy
+from libc.stdlib cimport free, realloc
+from libc.string cimport memcmp, memcpy
 
 cdef extern from "<dlfcn.h>" nogil:
     void *dlopen(const char *name, int flags)
@@ -35,6 +36,7 @@ cdef enum:
     HEADER_OVERHEAD = 32
     PING_BYTES = 8
     SENT_HEADERS_MAX = 8
+    OUTPUT_SPARE_BYTES = 512
 
 cdef struct FrameHead:
     size_t length
@@ -195,18 +197,25 @@ cdef class Session:
     cdef bint has_goaway
     cdef str violation  # Why the connection ends after the bytes that are being received.
     cdef list events  # None outside of `receive`.
-    cdef list output
+    cdef char *output  # NULL while there is none, so that an idle connection holds no buffer.
     cdef readonly Py_ssize_t output_bytes
-    cdef dict headers  # Those of the request that is arriving. None for a client's trailers.
+    cdef Py_ssize_t output_room
+    cdef tuple names
+    cdef list values  # For each name, its value in the request that is arriving.
+    cdef list last_values  # The next request reuses these objects if it has the same values.
+    cdef bint is_request  # The headers that are arriving open a stream, and are not a client's trailers.
     cdef size_t header_bytes, header_bytes_max
     cdef int32_t last_stream
     cdef bytes data  # What `send` is passing to the library, from the offset `data_sent` on.
     cdef size_t data_sent
 
-    def __cinit__(self, uint32_t streams_max, uint32_t header_bytes_max, int32_t window):
+    def __cinit__(self, uint32_t streams_max, uint32_t header_bytes_max, int32_t window, tuple names not None):
         cdef Setting settings[3]
         load()
-        self.output, self.data, self.header_bytes_max = [], b"", header_bytes_max
+        if not all([type(name) is bytes for name in names]):
+            raise TypeError("the names of headers must be bytes")
+        self.data, self.header_bytes_max = b"", header_bytes_max
+        self.names, self.values, self.last_values = names, [b""] * len(names), [b""] * len(names)
         self.check(lib.session_server_new2(&self.session, callbacks, <void *>self, options))
         settings[0] = Setting(SETTINGS_MAX_CONCURRENT_STREAMS, streams_max)
         settings[1] = Setting(SETTINGS_MAX_HEADER_LIST_SIZE, header_bytes_max)
@@ -218,6 +227,7 @@ cdef class Session:
     def __dealloc__(self):
         if self.session is not NULL:
             lib.session_del(self.session)
+        free(self.output)
 
     cdef Py_ssize_t check(self, Py_ssize_t result) except -1:
         if result < 0:
@@ -238,8 +248,18 @@ cdef class Session:
             size = self.check(lib.session_mem_send(self.session, &chunk))
             if not size:
                 return 0
-            self.output.append(PyBytes_FromStringAndSize(chunk, size))
+            if size > self.output_room - self.output_bytes:
+                self.grow_output(2 * self.output_bytes + size + OUTPUT_SPARE_BYTES)
+            memcpy(self.output + self.output_bytes, chunk, size)
             self.output_bytes += size
+
+    cdef int grow_output(self, Py_ssize_t room) except -1:
+        cdef char *grown = <char *>realloc(self.output, room)
+        if grown is NULL:
+            self.is_broken = True  # a frame is lost
+            raise MemoryError
+        self.output, self.output_room = grown, room
+        return 0
 
     @property
     def is_open(self):
@@ -310,32 +330,46 @@ cdef class Session:
         self.serialize()
 
     def take_output(self):
-        output = b"".join(self.output)
-        self.output.clear()
-        self.output_bytes = 0
+        output = PyBytes_FromStringAndSize(self.output, self.output_bytes)
+        free(self.output)
+        self.output, self.output_bytes, self.output_room = NULL, 0, 0
         return output
+
+
+cdef inline bint is_equal(known, const char *data, size_t size) noexcept:
+    return <size_t>PyBytes_GET_SIZE(known) == size and memcmp(PyBytes_AS_STRING(known), data, size) == 0
 
 
 # A callback can only raise MemoryError. Its result then makes the library fail.
 
 cdef int on_begin_headers(void *session, const FrameHead *frame, void *owner) except -902:
     cdef Session self = <Session>owner
-    self.header_bytes, self.headers = 0, None
-    if frame.stream_id > self.last_stream:
-        self.last_stream, self.headers = frame.stream_id, {}
+    cdef Py_ssize_t place
+    self.header_bytes = 0
+    self.is_request = frame.stream_id > self.last_stream
+    if self.is_request:
+        self.last_stream = frame.stream_id
+        for place in range(len(self.names)):
+            self.values[place] = b""
     return 0
 
 
 cdef int on_header(void *session, const FrameHead *frame, const char *name, size_t name_size,
                    const char *value, size_t value_size, uint8_t flags, void *owner) except -902:
     cdef Session self = <Session>owner
+    cdef Py_ssize_t place
     if self.violation is not None:
         return 0
     self.header_bytes += name_size + value_size + HEADER_OVERHEAD
     if self.header_bytes > self.header_bytes_max:
         self.violation = f"the headers have more than {self.header_bytes_max} bytes"
-    elif self.headers is not None:
-        self.headers[name[:name_size]] = value[:value_size]
+    elif self.is_request:
+        for place in range(len(self.names)):
+            if is_equal(self.names[place], name, name_size):
+                if not is_equal(self.last_values[place], value, value_size):
+                    self.last_values[place] = value[:value_size]
+                self.values[place] = self.last_values[place]
+                break
     return 0
 
 
@@ -347,9 +381,9 @@ cdef int on_data(void *session, uint8_t flags, int32_t stream, const char *data,
 
 cdef int on_frame(void *session, const FrameHead *frame, void *owner) except -902:
     cdef Session self = <Session>owner
-    if frame.type == FRAME_HEADERS and self.headers is not None:
-        self.events.append((REQUEST, frame.stream_id, self.headers))
-        self.headers = None
+    if frame.type == FRAME_HEADERS and self.is_request:
+        self.events.append((REQUEST, frame.stream_id, tuple(self.values)))
+        self.is_request = False
     if frame.type == FRAME_HEADERS or frame.type == FRAME_DATA:
         if frame.flags & FLAG_END_STREAM:
             self.events.append((END, frame.stream_id, None))

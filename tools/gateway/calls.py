@@ -4,15 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeAlias
 
 from aisexec_ipc import kv
 from aisexec_tools.gateway.channel import Request
-from aisexec_tools.gateway.errors import OF_STORE, TOO_MANY_REQUESTS, CallError, Status
+from aisexec_tools.gateway.errors import TOO_MANY_REQUESTS, CallError, Status
 from aisexec_tools.gateway.limits import STREAM_REQUESTS_MAX
 from aisexec_tools.gateway.messages import Fields
-from aisexec_tools.gateway.operations import header_fields
 from aisexec_tools.gateway.store import Store
+
+Respond: TypeAlias = Callable[[Any], Fields]
+"""It turns the store's result into the fields of the answer."""
+Translate: TypeAlias = Callable[[Any], tuple[Request, Respond]]
+"""It takes a client's request. Raises CallError."""
 
 
 class Client(Protocol):
@@ -23,8 +27,8 @@ class Client(Protocol):
     is_local: bool
     """The client runs on this machine, so it ends when this machine is powered off."""
 
-    def send(self, answer: Fields, *, is_last: bool = False) -> None:
-        """Queue an answer. The last one also ends the call."""
+    def send(self, fields: Fields, header: kv.Header | None, is_last: bool = False) -> None:
+        """Queue an answer. `fields` has all but its header. The last one also ends the call."""
 
     def end(self, status: Status | None = None) -> None:
         """End the call behind its answers. A `status` makes it fail."""
@@ -50,15 +54,9 @@ class Exchange:
     """A call in which each request has one answer."""
 
     def __init__(
-        self,
-        ask: Callable[[Any], Request],
-        respond: Callable[[Any, Any, Client], Fields],
-        store: Store,
-        client: Client,
-        statuses: Mapping[kv.Error, Status] = OF_STORE,
+        self, translate: Translate, statuses: Mapping[kv.Error, Status], store: Store, client: Client
     ) -> None:
-        self._ask, self._respond, self._store, self._client = ask, respond, store, client
-        self._statuses = statuses
+        self._translate, self._statuses, self._store, self._client = translate, statuses, store, client
         self._unanswered = 0
         self._has_all_requests = False
         self._is_closed = False
@@ -66,8 +64,8 @@ class Exchange:
     def on_request(self, request: Any) -> None:
         if self._unanswered >= STREAM_REQUESTS_MAX:
             raise CallError(TOO_MANY_REQUESTS)
-        on_answer = partial(self._on_answer, request)
-        self._store.call(self._ask(request), on_answer, is_local=self._client.is_local)
+        asked, respond = self._translate(request)
+        self._store.call(asked, partial(self._on_answer, respond), is_local=self._client.is_local)
         self._unanswered += 1
 
     def on_last_request(self) -> None:
@@ -78,13 +76,12 @@ class Exchange:
     def close(self) -> None:
         self._is_closed = True
 
-    def _on_answer(self, request: Any, answer: kv.Answer) -> None:
+    def _on_answer(self, respond: Respond, answer: kv.Answer) -> None:
         self._unanswered -= 1
         if self._is_closed:
             return
         if isinstance(answer.result, kv.Failure):
             self._client.end(self._statuses[answer.result.error])
             return
-        fields = self._respond(request, answer, self._client)
         is_last = self._has_all_requests and not self._unanswered
-        self._client.send({"header": header_fields(answer.header), **fields}, is_last=is_last)
+        self._client.send(respond(answer.result), answer.header, is_last)

@@ -79,6 +79,7 @@ TOO_MANY_REQUESTS: Final = OF_STORE[Error.TOO_MANY_REQUESTS]
 NO_AUTHENTICATION: Final = _etcd(Code.FAILED_PRECONDITION, "authentication is not enabled")
 INVALID_SORT: Final = _etcd(Code.INVALID_ARGUMENT, "invalid sort option")
 UNIMPLEMENTED: Final = Status(Code.UNIMPLEMENTED, "aisexec-gateway does not serve this call")
+COMPRESSED: Final = Status(Code.UNIMPLEMENTED, "aisexec-gateway does not take compressed messages")
 DEADLINE_EXCEEDED: Final = Status(Code.DEADLINE_EXCEEDED, "context deadline exceeded")
 BACKLOG: Final = Status(Code.UNAVAILABLE, "aisexec-gateway: too many unread answers; read them faster")
 """The call may have taken effect, which clients assume for this code."""

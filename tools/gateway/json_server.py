@@ -11,6 +11,7 @@ from typing import Final
 import gevent
 from gevent.event import Event
 
+from aisexec_ipc import kv
 from aisexec_tools.gateway import api, json_codec
 from aisexec_tools.gateway.access import FOREIGN_HOST, FROM_BROWSER, is_loopback_host
 from aisexec_tools.gateway.api import Method
@@ -20,7 +21,7 @@ from aisexec_tools.gateway.http_reader import Head, Reader
 from aisexec_tools.gateway.json_codec import dumps
 from aisexec_tools.gateway.long_answers import framed, json_plan, packed_bytes
 from aisexec_tools.gateway.maintenance import ETCD_VERSION
-from aisexec_tools.gateway.messages import Fields
+from aisexec_tools.gateway.messages import Fields, with_header
 from aisexec_tools.gateway.peer import SEND_BYTES, Peer
 from aisexec_tools.gateway.probes import PROBE_PATHS, probe
 from aisexec_tools.gateway.unsent import Unsent
@@ -88,9 +89,10 @@ class JsonCall:
         self._has_ended = False
         self._status: Status | None = None
 
-    def send(self, answer: Fields, *, is_last: bool = False) -> None:
+    def send(self, fields: Fields, header: kv.Header | None, is_last: bool = False) -> None:
         if self._has_ended:
             return
+        answer = with_header(fields, header)
         method, self._has_alarm = self._method, bool(answer.get("alarms"))
         if held := packed_bytes(answer):
             plan = json_plan(method.response, answer)

@@ -1,4 +1,4 @@
-"""etcd's Status and Alarm, and gRPC's health check.
+"""etcd's Status, Alarm and MemberList, and gRPC's health check.
 
 The NOSPACE alarm is not stored: it is raised exactly while the store is full.
 """
@@ -13,7 +13,6 @@ from aisexec_ipc import kv
 from aisexec_tools.gateway.calls import Client
 from aisexec_tools.gateway.errors import OF_STORE, UNIMPLEMENTED, UNKNOWN_SERVICE, CallError
 from aisexec_tools.gateway.messages import ENUMS, Fields
-from aisexec_tools.gateway.operations import header_fields
 from aisexec_tools.gateway.store import Store
 
 ETCD_VERSION: Final = "3.5.24"
@@ -71,7 +70,30 @@ class SpaceCall:
             assert isinstance(leases, kv.Leases)
             is_full = kv.is_full(size.keys, size.size, len(leases.leases))
             fields = self._respond(request, header, size, is_full)
-            self._client.send({"header": header_fields(header), **fields})
+            self._client.send(fields, header)
+            self._client.end()
+
+
+class MembersCall:
+    """Lists the members. The store's header tells which of them is this node."""
+
+    def __init__(self, store: Store, client: Client) -> None:
+        self._store, self._client = store, client
+
+    def on_request(self, request: Any) -> None:
+        self._store.call(kv.Status(), self._on_answer)
+
+    def on_last_request(self) -> None:
+        """Do nothing: the answer ends the call."""
+
+    def close(self) -> None:
+        """Do nothing: a client ignores answers after its end."""
+
+    def _on_answer(self, answer: kv.Answer) -> None:
+        if isinstance(answer.result, kv.Failure):
+            self._client.end(OF_STORE[answer.result.error])
+        else:
+            self._client.send({"members": self._client.members(answer.header.nodeid)}, answer.header)
             self._client.end()
 
 
@@ -94,5 +116,5 @@ class HealthCall:
 
     def _on_answer(self, answer: kv.Answer) -> None:
         status = "NOT_SERVING" if isinstance(answer.result, kv.Failure) else "SERVING"
-        self._client.send({"status": ENUMS["ServingStatus"].index(status)})
+        self._client.send({"status": ENUMS["ServingStatus"].index(status)}, None)
         self._client.end()

@@ -17,7 +17,7 @@ from aisexec_tools.gateway.errors import OF_STORE, TOO_LARGE, TOO_MANY_REQUESTS,
 from aisexec_tools.gateway.limits import BODY_BYTES_MAX, STREAM_REQUESTS_MAX, STREAM_WATCHES_MAX
 from aisexec_tools.gateway.long_answers import SharedEvents, pick, rows
 from aisexec_tools.gateway.messages import ONEOF, Fields
-from aisexec_tools.gateway.operations import entry_fields, header_fields
+from aisexec_tools.gateway.operations import entry_fields
 from aisexec_tools.gateway.store import Store
 
 NO_WATCH: Final = -1
@@ -95,7 +95,7 @@ class WatchStream:
                 self._fail(error.status)
 
     def _send(self, answer: Answer, fields: Fields) -> None:
-        self._client.send({"header": header_fields(answer.header), **fields})
+        self._client.send(fields, answer.header)
 
     def _reply(self, fields: Fields) -> None:
         """Answer the current request with the store's newest header, behind all events up to its revision."""

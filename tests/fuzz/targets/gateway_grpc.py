@@ -5,13 +5,16 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
+from unittest.mock import patch
 
 from h2.connection import H2Connection
 from h2.settings import SettingCodes
 
+from aisexec_tools.gateway import grpc_server
 from tests.fuzz.flat import mutate_binary
 from tests.gateway.clients import encode, request_headers
 from tests.gateway.offline import Offline
+from tests.twins import grpc_call
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
@@ -19,18 +22,27 @@ if TYPE_CHECKING:
 SECONDS = 2.0
 
 
+def _outputs(data: bytes, size: int) -> list[object]:
+    """Return the store's requests and the connection's output after each read of this size."""
+    gateway, outputs = Offline(), list[object]()
+    for at in range(0, len(data), size):
+        gateway.connection.on_received(data[at : at + size])
+        outputs += [request for request, _ in gateway.calls]
+        gateway.answer()
+        outputs.append(gateway.output())
+        if gateway.connection.is_finished():
+            break
+    gateway.connection.close()
+    assert gateway.budget.used == 0
+    return outputs
+
+
 def fuzz(data: bytes) -> None:
-    """Check that no input raises an exception, and that all memory is given back."""
+    """Check that no input raises an exception, that all memory is given back, and that the twin agrees."""
     for size in (len(data) or 1, 7):
-        gateway = Offline()
-        for at in range(0, len(data), size):
-            gateway.connection.on_received(data[at : at + size])
-            gateway.answer()
-            gateway.output()
-            if gateway.connection.is_finished():
-                break
-        gateway.connection.close()
-        assert gateway.budget.used == 0
+        compiled = _outputs(data, size)
+        with patch.object(grpc_server, "dispatch", grpc_call.dispatch):
+            assert _outputs(data, size) == compiled
 
 
 def _seed(path: str, request: dict[str, object], window: int) -> bytes:
