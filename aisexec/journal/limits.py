@@ -31,9 +31,6 @@ COPY_BYTES_MAX: Final = 64 * 1024
 COPIED_KEYS_MAX: Final = 2000
 """The keys that one commit copies into a new chain. It bounds the time of a commit of short values."""
 
-UNWRITTEN_KEYS_PER_GROUP: Final = 65536
-"""The index keeps the keys that are in no segment in groups, because a large table grows in one long step."""
-
 BACKLOG_BYTES_MAX: Final = 32 * 1024 * 1024
 """A backlog that exceeds the live data by this much is dropped, because rewriting that data costs less."""
 

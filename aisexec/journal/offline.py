@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from aisexec.journal._commits import replay
-from aisexec.journal.live_index import LiveIndex
+from aisexec.journal._live_index import LiveIndex
 from aisexec.journal.recovery import Recovery, Value, run_at_once
 from aisexec.journal.segment_reader import SegmentReader
 from aisexec.journal.steps import ReadSegment, Stored

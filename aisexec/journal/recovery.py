@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Generator, Iterator, Mapping
 from typing import NamedTuple
 
+from aisexec.journal._live_index import LiveIndex
 from aisexec.journal.journal import Start
 from aisexec.journal.limits import RECORDS_PER_SLICE
-from aisexec.journal.live_index import LiveIndex
 from aisexec.journal.records import NO_SEGMENT, Kind, Record
 from aisexec.journal.segment_reader import DamageError as DamageError
 from aisexec.journal.segment_reader import SegmentReader

@@ -1,7 +1,6 @@
 """A disk that keeps failing costs short steps, whatever the size of the state."""
 
 from aisexec.journal import journal as module
-from aisexec.journal import live_index
 from aisexec.journal.limits import COMMIT_BYTES_MAX, COPIED_KEYS_MAX
 from tests.unit.journal.disk import Owner
 
@@ -28,23 +27,17 @@ def fail(owner):
 def test_failure_leaves_the_index_of_unchanged_keys_alone():
     owner = failed()
     index = owner.journal._index
-    places = [dict(shard) for shard in index._segment_of]
-    groups = {number: id(keys) for number, keys in index._keys.items()}
     fail(owner)
-    assert index._segment_of == places
-    assert {number: id(keys) for number, keys in index._keys.items()} == groups
-    assert {place for shard in places for place in shard.values()} == {1}
+    assert {index.segment_of(key) for key in owner.values} == {1}
 
 
-def test_changes_during_a_failure_keep_no_long_backlog_and_are_written_later(monkeypatch):
-    monkeypatch.setattr(live_index, "UNWRITTEN_KEYS_PER_GROUP", 100)
+def test_changes_during_a_failure_keep_no_long_backlog_and_are_written_later():
     owner = failed()
     for number in range(1000):
         owner.put(b"later %d" % number, bytes(5000))
         owner.delete(b"%d" % number)
         owner.patch(b"%d" % (KEYS - number), 3, b"patch")
         assert owner.journal.bytes_waiting <= COMMIT_BYTES_MAX
-    assert sorted(map(len, owner.journal._index._keys.values()))[-2] == 100
     owner.journal.retry()
     owner.sync()
     assert owner.journal.synced == owner.journal.lsn
