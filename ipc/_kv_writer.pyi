@@ -4,15 +4,10 @@ Each function raises struct.error if a number does not fit into its field, and T
 is not a bytes-like object.
 """
 
-import struct
 from collections.abc import Iterable, Iterator
-from typing import Final, overload
+from typing import overload
 
 from aisexec_ipc.kv import Answer, Entry, Event, Header, Request, Result
-
-TTL_TAG: Final[int]
-TTL: Final[struct.Struct]
-"""The tag and the seconds, which follow the operation of a PutWithTtl."""
 
 def pack_request(request: Request) -> bytes:
     """Encode a request."""

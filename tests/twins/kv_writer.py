@@ -1,4 +1,4 @@
-"""The reference for aisexec_ipc._kv_writer."""
+"""The reference for aisexec_ipc._kv_writer. It takes the layouts from aisexec_ipc.kv_codec."""
 
 from __future__ import annotations
 
@@ -13,41 +13,26 @@ from aisexec_ipc.kv_codec import (
     _ANSWER,
     _BRANCH,
     _CHANGES,
+    _COMPARE,
     _DONE,
     _ENTRY,
     _FAILURE,
     _FOUND,
+    _KEYED,
     _LEASE,
     _LEASES,
     _LENGTH,
+    _PLAIN,
     _RESULTS,
     _SIZE,
+    _TTL,
+    _TTL_TAG,
+    _TXN,
+    _TXN_TAG,
     PART,
     part_header,
 )
 
-_TTL_TAG: Final = 3
-_TTL: Final = struct.Struct("<Bq")
-"""The tag and the seconds, which follow the operation of a PutWithTtl."""
-_RANGE: Final = struct.Struct("<BIIqq??")
-_PUT: Final = struct.Struct("<BIIq???")
-_DELETE: Final = struct.Struct("<BII?")
-_TXN: Final = struct.Struct("<BIII")
-_WATCH: Final = struct.Struct("<BIIq?")
-_COMPARE: Final = struct.Struct("<IIIBBq")
-_KEYED: Final[dict[int, tuple[struct.Struct, type]]] = {
-    1: (_RANGE, kv.Range), 2: (_PUT, kv.Put), 3: (_DELETE, kv.Delete), 5: (_WATCH, kv.Watch),
-}  # fmt: skip
-"""The requests whose first two fields are bytes, by tag."""
-_TXN_TAG: Final = 4
-_PLAIN: Final[dict[int, tuple[struct.Struct, type]]] = {
-    tag: (struct.Struct(f"<B{fields}"), kind)
-    for tag, kind, fields in (
-        (6, kv.Compact, "q"), (7, kv.Advance, "q"), (8, kv.Grant, "qq"), (9, kv.Revoke, "q"),
-        (10, kv.Renew, "q"), (11, kv.TimeToLive, "q?"), (12, kv.ListLeases, ""), (13, kv.Status, ""),
-        (14, kv.Cancel, "Q"),
-    )
-}  # fmt: skip
 _TAGS: Final = {kind: (tag, layout) for tag, (layout, kind) in (_KEYED | _PLAIN).items()}
 
 
