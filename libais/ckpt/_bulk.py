@@ -1,18 +1,11 @@
-"""Encodes and decodes the requests that read, store or delete many whole sections."""
+"""Groups whole sections into the requests that read, store or delete many of them."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 
 from aisexec_ipc.layout import Buffer
-from aisexec_ipc.layouts.ckpt import (
-    CKPT_SECTIONS_REQUEST,
-    DATA_MAX,
-    STRING_OVERHEAD,
-    CkptRequest,
-    CkptSectionsRequest,
-    pack_strings,
-)
+from aisexec_ipc.layouts.ckpt import DATA_MAX, STRING_OVERHEAD
 
 
 def packed_size(key: bytes, value: Buffer) -> int:
@@ -34,13 +27,3 @@ def batches(entries: Iterable[tuple[bytes, bytes]], count: int) -> Iterator[dict
         size += needed
     if batch:
         yield batch
-
-
-def pack_sections_request(
-    request: CkptRequest, checkpoint: int, keys: Sequence[bytes], values: Sequence[Buffer] = ()
-) -> bytes:
-    """Encode READ_SECTIONS, STORE_SECTIONS or DELETE_SECTIONS."""
-    ids, data = pack_strings(keys), pack_strings(values)
-    size = CKPT_SECTIONS_REQUEST.size + len(ids) + len(data)
-    head = CkptSectionsRequest(request, size, checkpoint, len(keys))
-    return b"".join((CKPT_SECTIONS_REQUEST.pack(head), ids, data))

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.data.ckpt import batches
+from aisexec.services.base.messages import PROTOCOL_LEVEL
+from aisexec.services.data.ckpt import ops, outbox, requests
 from aisexec_tools.sim.checkers.calls import programs, snapshots_of
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
@@ -55,7 +56,16 @@ RESTART = """
 FAULTS = {"crash": "4 crash 1\n8 start 1", "partition": "4 partition 1/2,3 5", "restart": RESTART}
 
 
+@pytest.fixture(params=["whole", "split"])
+def form(request, monkeypatch):
+    """Send each batch as one operation, or split it as in a ring with a member of 2.1.0."""
+    monkeypatch.setattr(requests, "CKPT_BATCH_SECTIONS_MIN", 1)
+    if request.param == "split":
+        monkeypatch.setattr(outbox, "LEVEL_2_2_0", PROTOCOL_LEVEL + 1)
+
+
 @pytest.mark.tier("all", after=1)
+@pytest.mark.usefixtures("form")
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("seed", [1, 2])  # with the guarantees `safe` and `agreed`
 def test_acknowledged_batches_survive_and_are_reported(seed, fault):
@@ -97,6 +107,7 @@ CLEARING = PLAN.partition("3 ckpt.store")[0] + """
 REPEATED = "3.98 ckpt.store 1 11 d,e 1 20\n3.98 ckpt.clear 1 11 d,e\n3.98 ckpt.first 1 11\n" * 20
 
 
+@pytest.mark.usefixtures("form")
 @pytest.mark.parametrize("fault", FAULTS)
 def test_cleared_sections_stay_deleted(fault):
     result = run(parse(CLEARING.format(seed=1, repeated=REPEATED, fault=FAULTS[fault])))
@@ -109,7 +120,7 @@ def test_cleared_sections_stay_deleted(fault):
 
 
 def test_checker_finds_a_batch_that_deletes_nothing(monkeypatch):
-    deletions = batches.deletions
-    monkeypatch.setattr(batches, "deletions", lambda *call: deletions(*call[:2], [b"?"] * len(call[2])))
+    monkeypatch.setattr(requests, "CKPT_BATCH_SECTIONS_MIN", 1)
+    monkeypatch.setattr(ops, "unpack_ids", lambda message, start: ([b"?"], len(message)))
     result = run(parse(CLEARING.format(seed=1, repeated="", fault="")))
     assert "which it has deleted" in str(result.violation)

@@ -4,8 +4,8 @@ A checkpoint's id is the node and serial number of the open that created it. Its
 the serial number of each node's last applied operation. An *epoch* is the period between two merges. Its
 number is the low 31 bits of the sequence number of the ring in which it began.
 
-An operation other than a close or an upload carries the client's request unchanged. Digests and heads travel
-in parts of up to 32 KiB.
+An operation other than a close or an upload carries the client's request. From LEVEL_2_2_0 on, that can be a
+batch of up to 256 sections (batches.py). Digests and heads travel in parts of up to 32 KiB.
 
 States of a node
 ----------------

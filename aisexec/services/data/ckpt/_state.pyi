@@ -82,7 +82,7 @@ class Pending:
     checkpoint: Checkpoint | None
     request: bytes
     number: int
-    """For an open, the client's handle number. For a part of a batch, its place from 1. Otherwise 0."""
+    """For an open, the client's handle number. For a part of a split batch, its place from 1. Otherwise 0."""
 
     def __init__(
         self, user: User | None, function: int, checkpoint: Checkpoint | None, request: bytes, number: int = 0

@@ -78,6 +78,9 @@ CKPT_FRONT_KEYS_MAX: Final = 256
 CKPT_SECTIONS_PER_ANSWER_MAX: Final = 128
 """Maximum number of sections in one response to ITERATION_NEXT."""
 
+CKPT_BATCH_SECTIONS_MIN: Final = 4
+"""A batch of fewer sections is split, because single operations then take less CPU time."""
+
 CKPT_FOLLOWERS_MAX: Final = 256
 """Maximum number of open checkpoints whose changes the clients of one node follow."""
 

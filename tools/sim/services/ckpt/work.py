@@ -5,9 +5,12 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 
+from aisexec.services.data.ckpt.limits import CKPT_BATCH_SECTIONS_MIN
 from aisexec_tools.sim.plans.step import Step, Times, Worker
 
 SECTIONS = ("a", "b", "c")
+FURTHER_KEYS = [f"k{number}" for number in range(CKPT_BATCH_SECTIONS_MIN - 2)]
+"""With these, a dictionary's request for two sections is large enough to be one operation."""
 
 CALLS = ("overwrite", "write", "read", "create", "delete", "expire", "reopen", "unlink", "retain")
 WEIGHTS = (6, 4, 3, 3, 1, 1, 2, 1, 1)
@@ -105,7 +108,8 @@ def _draw_dictionary(draw: random.Random, nodes: Sequence[int], times: Times, fi
         steps.append(worker.step("ckpt.identify", at=begin))
         for _ in range(draw.randint(2, 5)):
             at = worker.at()
-            sections = ",".join(draw.sample(SECTIONS, draw.choice((1, 1, 2, 3))))
+            keys = draw.sample(SECTIONS, draw.choice((1, 1, 2, 3)))
+            sections = ",".join(keys if len(keys) == 1 else [*keys, *FURTHER_KEYS])
             if draw.random() < 0.6:
                 steps.append(worker.step("ckpt.store", sections, draw.choice((1, 3)), 20, at=at))
             else:

@@ -24,9 +24,8 @@ from aisexec.services.data.ckpt.messages import Function
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import ckpt as layouts
 from aisexec_ipc.layouts.calls import BadMessageError
-from aisexec_ipc.layouts.ckpt import CkptRequest
+from aisexec_ipc.layouts.ckpt import CkptRequest, pack_sections_request
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
-from libais.ckpt._bulk import pack_sections_request
 from tests.unit.services.data.ckpt.support import (
     ATTRIBUTES,
     CkptNode,
@@ -152,6 +151,8 @@ REQUESTS = [
     pack_sections_request(CkptRequest.STORE_SECTIONS, 1, [b"a", b"b", b"b"], [b"data", b"", b"x"]),
     pack_sections_request(CkptRequest.STORE_SECTIONS, 1, [b"a"], [b"data"]),
     pack_sections_request(CkptRequest.DELETE_SECTIONS, 1, [b"b", b"", b"new"]),
+    pack_sections_request(CkptRequest.STORE_SECTIONS, 1, [b"a", b"b", b"", b"c"], [b"data", b"", b"x", b"y"]),
+    pack_sections_request(CkptRequest.DELETE_SECTIONS, 1, [b"b", b"", b"new", b"c"]),
     checkpoint_request(CkptRequest.FIRST_SECTION, 1),
     take_request(1, b"a"),
 ]

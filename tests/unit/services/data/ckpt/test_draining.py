@@ -8,9 +8,8 @@ from aisexec.services.data.ckpt.limits import CKPT_FRONT_KEYS_MAX
 from aisexec.services.data.ckpt.messages import CheckpointId
 from aisexec.services.data.ckpt.state import Checkpoint, Section
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.ckpt import CkptCreationFlag, CkptOpenFlag, CkptRequest
+from aisexec_ipc.layouts.ckpt import CkptCreationFlag, CkptOpenFlag, CkptRequest, pack_sections_request
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
-from libais.ckpt._bulk import pack_sections_request
 from tests.unit.services.data.ckpt.support import (
     ATTRIBUTES,
     CkptNode,

@@ -7,9 +7,8 @@ import pytest
 from aisexec.services.data.ckpt import follower, following
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import ckpt as layouts
-from aisexec_ipc.layouts.ckpt import CkptOpenFlag, CkptRequest
+from aisexec_ipc.layouts.ckpt import CkptOpenFlag, CkptRequest, pack_sections_request
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
-from libais.ckpt._bulk import pack_sections_request
 from tests.unit.services.data.ckpt.support import CkptNode, Program, Ring, agree, checkpoint_request
 
 
@@ -87,7 +86,7 @@ def test_followers_are_limited_and_end_with_their_client(ring, monkeypatch):
     assert other.numbered(CkptRequest.FOLLOW, write_only) == CsError.ACCESS
 
 
-def test_batch_is_in_flight_together_and_keeps_the_configured_limits(ring):
+def test_batch_is_one_operation_and_keeps_the_configured_limits(ring):
     node = ring.nodes[0]
     program = Program(ring, node)
     number = program.open(b"state")
@@ -96,7 +95,7 @@ def test_batch_is_in_flight_together_and_keeps_the_configured_limits(ring):
     keys, values = [b"a", b"old", b"", b"large", b"b", b"c"], [b"1", b"2", b"3", bytes(9), b"4", b"5"]
     request = pack_sections_request(CkptRequest.STORE_SECTIONS, number, keys, values)
     program.send(CkptRequest.STORE_SECTIONS, request)
-    assert len(node.context.ordinary) == 3
+    assert len(node.context.ordinary) == 1
     ring.run()
     assert list(program.answers()[-1][RESPONSE_HEADER.size :]) == [1, 1, 0, 0, 1, 0]
     assert node.content() == {b"state": {b"old": b"2", b"a": b"1", b"b": b"4"}}
@@ -120,3 +119,14 @@ def test_batch_is_answered_once_across_a_ring_change(ring, delivered):
     assert [list(answer[RESPONSE_HEADER.size :]) for answer in program.answers()[before:]] == [[1, 1, 1]]
     assert two.content() == {b"state": sections}
     assert standby.changes() == [*sections]
+
+
+def test_only_the_sections_that_a_batch_has_changed_are_reported(ring):
+    program, standby = Program(ring, ring.nodes[0]), Standby(ring, ring.nodes[1])
+    number = program.open(b"state")
+    standby.changes()
+    store, delete = CkptRequest.STORE_SECTIONS, CkptRequest.DELETE_SECTIONS
+    program.call(store, pack_sections_request(store, number, [b"a", b"too long" * 5, b"b", b"c"], [b""] * 4))
+    assert standby.changes() == [b"a", b"b", b"c"]
+    program.call(delete, pack_sections_request(delete, number, [b"missing", b"b", b"c", b"d"]))
+    assert standby.changes() == [b"b", b"c"]

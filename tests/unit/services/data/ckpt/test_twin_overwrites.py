@@ -11,8 +11,7 @@ from aisexec.services.data.ckpt import batches
 from aisexec.services.data.ckpt import engine as ckpt
 from aisexec.services.data.ckpt._overwrites import OverwriteMessages
 from aisexec_ipc.layouts import ckpt as layouts
-from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptOpenFlag, CkptRequest, Vector
-from libais.ckpt._bulk import pack_sections_request
+from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptOpenFlag, CkptRequest, Vector, pack_sections_request
 from tests.unit.services.data.ckpt.support import ATTRIBUTES, EVERYTHING, CkptNode, Program, Ring
 
 pytestmark = pytest.mark.tier("test")
@@ -37,7 +36,7 @@ def request(draw: random.Random, checkpoint: int) -> bytes:
 
 def store_request(draw: random.Random, checkpoint: int) -> bytes:
     """Return a random STORE_SECTIONS request, which is usually valid and has one section."""
-    keys = draw.choices((*KEYS[:3], b"%d" % draw.randrange(9)), k=draw.choice((1, 1, 1, 1, 0, 2)))
+    keys = draw.choices((*KEYS[:3], b"%d" % draw.randrange(9)), k=draw.choice((1, 1, 1, 1, 0, 2, 5)))
     values = [draw.randbytes(draw.choice((0, 1, 100, 2049, 6001))) for _ in keys]
     message = pack_sections_request(CkptRequest.STORE_SECTIONS, checkpoint, keys, values)
     return draw.choices((message, message + b"x", message[:-1] if keys else message), (100, 5, 1))[0]
@@ -131,7 +130,7 @@ def test_assignment_of_an_existing_key_takes_the_compiled_path(monkeypatch: pyte
     program = Program(ring, ring.nodes[0])
     number = program.open(b"state")
     program.create(number, b"key")
-    monkeypatch.delattr(batches, "assignments")
+    monkeypatch.delattr(batches, "unpack_store")
     monkeypatch.delattr(batches, "has_succeeded")
     request = pack_sections_request(CkptRequest.STORE_SECTIONS, number, [b"key"], [b"value"])
     assert program.call(CkptRequest.STORE_SECTIONS, request).endswith(b"\x01")
