@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import functools
 from collections.abc import Awaitable, Callable, Sequence
 from weakref import WeakValueDictionary
@@ -14,6 +13,7 @@ from libais._common import send_check
 from libais._common.changes import arun_change, run_change
 from libais._common.handle import ContextHandle, E, Retry
 from libais._common.held_locks import held_locks
+from libais._common.lazy_asyncio import asyncio
 from libais.errors import TryAgainError, from_os_error
 
 

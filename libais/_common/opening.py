@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import itertools
 from collections import deque
@@ -16,6 +15,7 @@ from libais._common.call_thread import CallThread
 from libais._common.finalizers import postponable_ending
 from libais._common.finalizing import finalizing
 from libais._common.handle import ServiceHandle
+from libais._common.lazy_asyncio import asyncio
 from libais._common.sa_types import Name, encode
 from libais._common.threads import Closable
 from libais.errors import CsException, from_code

@@ -10,9 +10,10 @@ import os
 import sys
 import threading
 import weakref
-from typing import Final
+from typing import Any, Final
 
 from aisexec_ipc.waiting import GeventWaiter, Waiter
+from libais._common.lazy_asyncio import running_task
 
 _threads = itertools.count(1)
 
@@ -32,9 +33,7 @@ _MAIN_GREENLET: Final = next(_threads)
 
 def current_owner(waiter: Waiter) -> int:
     """Return the owner id of the current asyncio task, greenlet or thread, which deadlock detection uses."""
-    asyncio = sys.modules.get("asyncio")
-    loop = asyncio and asyncio._get_running_loop()  # unlike get_running_loop, it raises no exception
-    task = asyncio and loop and asyncio.current_task(loop)
+    task: Any = running_task()
     if task is None and isinstance(waiter, GeventWaiter):
         if sys.is_finalizing():  # imports and `getcurrent` no longer work
             return _MAIN_GREENLET

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import time
 from collections import OrderedDict
 from itertools import islice
 from typing import Final, TypeAlias
 
+from libais._common.lazy_asyncio import asyncio
 from libais._common.waking import until_ready
 
 WOKEN_AT_ONCE: Final = 32

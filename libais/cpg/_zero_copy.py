@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import mmap
 import os
-import secrets
 from collections.abc import Callable
 from types import TracebackType
 
@@ -38,7 +37,7 @@ def create_shared_memory(map_size: int) -> tuple[str, mmap.mmap]:
         what = "cpg_zcb_alloc needs posix_ipc: apt-get install python3-posix-ipc, or pip install posix_ipc"
         raise ModuleNotFoundError(what, name="posix_ipc") from error
     for _ in range(SHARED_MEMORY_ATTEMPTS):
-        name = f"/{ZERO_COPY_PREFIX}{secrets.token_hex(3)}"
+        name = f"/{ZERO_COPY_PREFIX}{os.urandom(3).hex()}"
         try:
             memory = posix_ipc.SharedMemory(name, posix_ipc.O_CREX, mode=0o600, size=map_size)
         except posix_ipc.ExistentialError:

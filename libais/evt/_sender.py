@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -25,6 +24,7 @@ from aisexec_ipc.layouts.evt import (
 from aisexec_ipc.layouts.sa import NAME_MAX
 from libais._common import publishers, send_check
 from libais._common.buffers import as_bytes
+from libais._common.lazy_asyncio import asyncio
 from libais._common.sa_types import encode, to_time
 from libais.errors import InvalidParamError, LibraryError, TooBigError, from_os_error
 from libais.evt._types import to_patterns

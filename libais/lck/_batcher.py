@@ -96,7 +96,7 @@ class Batcher:
     def add(self, part: Part) -> None:
         """Queue a part.  To withdraw a request, set `lock._released`, and unlock after `wait_for_answer`."""
         refuse_if_interrupting()
-        from libais._common import call_thread  # imported late, because it loads asyncio
+        from libais._common import call_thread  # imported late, because it slows down short commands
 
         thread = self._threads.get(None) or self._threads.setdefault(None, call_thread.CallThread())
         shared = call_thread.Part(self._send, part, part.outcome, 0)

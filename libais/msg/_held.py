@@ -14,6 +14,7 @@ from aisexec_ipc._anchor import Anchor
 from aisexec_ipc.layouts.msg_work import backoff_after
 from aisexec_ipc.waiting import GeventWaiter, Waiter
 from libais import limits
+from libais._common.lazy_asyncio import running_task
 
 STALL_TIME: Final = 30.0
 """Seconds for which a worker waits for its own jobs, before the oldest stops counting towards `prefetch`."""
@@ -33,9 +34,7 @@ _thread: Final = _Thread()
 
 def calling_owner(waiter: Waiter) -> Owner:
     """Return the current asyncio task, greenlet or thread."""
-    asyncio = sys.modules.get("asyncio")
-    loop = asyncio and asyncio._get_running_loop()  # unlike get_running_loop, it raises no exception
-    task = asyncio and loop and asyncio.current_task(loop)
+    task: Any = running_task()
     if task is None and isinstance(waiter, GeventWaiter):
         task = sys.modules["gevent"].getcurrent()
     return _thread.owner if task is None else weakref.ref(task)

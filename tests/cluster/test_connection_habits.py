@@ -137,3 +137,33 @@ from libais import *
 assert "Queue" not in globals()
 """
     subprocess.run([sys.executable, "-c", program], check=True, timeout=TIMEOUT)
+
+
+BLOCKING_CALLS = """
+import sys, threading, libais
+
+def fail(job):
+    stop.set()
+    raise ValueError("the handler fails")
+
+stop = threading.Event()
+with libais.connect(lazy=True) as cluster, cluster.lock("imports"), cluster.leader("lead"):
+    with cluster.kv.lease(60), cluster.kv.watch("imports") as watch:
+        cluster.kv.put("imports", "v")
+        next(iter(watch))
+    cluster.settings("imports", durable=False)["k"] = b"v"
+    cluster.events("imports").publish(b"event")
+    cluster.group("imports").send(b"message")
+    cluster.queue("imports").put(b"job")
+    cluster.queue("imports").serve(fail, threads=2, stop=stop)
+    assert cluster.members()
+print(*sys.modules)
+"""
+
+
+def test_blocking_calls_do_not_load_asyncio(node):
+    command = [sys.executable, "-c", BLOCKING_CALLS]
+    ended = subprocess.run(command, env=node.environment, capture_output=True, text=True, timeout=TIMEOUT)
+    assert ended.returncode == 0, ended.stderr
+    assert "the handler fails" in ended.stderr
+    assert "asyncio" not in ended.stdout.split()

@@ -25,7 +25,7 @@ OURS = {
     "libais._common.process_bound", "libais._common.finalizers", "libais._common.background",
     "aisexec_ipc._collector", "libais._common.buffers",
     "libais._common.postponed_call", "libais._common.snapshot", "libais._common.held_locks",
-    "libais._common.owners", "libais._common.publishers",
+    "libais._common.owners", "libais._common.publishers", "libais._common.lazy_asyncio",
     "libais._cmap_types", "libais._types",  # second names of two of these, for pickles
 }  # fmt: skip
 """The project's modules that all three commands need."""
