@@ -86,6 +86,8 @@ class RehearsedCluster(Network):
         if options.quorum.device is not None:
             self.arbiter = Qnetd(options.quorum.device, self._reaches_outside)
         self.timelines = {group.label: Timeline(group.active) for group in subject.simulated}
+        self.all_reached = not self.timelines
+        """True if users can reach every service. A run tests it after each event."""
         self._dead_links: dict[tuple[int, int], float] = {}
         """The time when each dead link failed, by node and link number."""
         self._split_links: dict[int, Mapping[int, int]] = {}
@@ -127,6 +129,7 @@ class RehearsedCluster(Network):
             held -= {nodeid for nodeid in held if self.nodes[nodeid].paused}
             reached = frozenset(unit.nodeid for unit in units if unit.nodeid in held and self._serves(unit))
             self.timelines[group.label].note(self.now, reached, held)
+        self.all_reached = all(timeline.is_available for timeline in self.timelines.values())
 
     def _holds(self, unit: Unit) -> bool:
         """Return True if a component of the unit runs. An SA-aware one counts only while it is active."""
@@ -148,11 +151,6 @@ class RehearsedCluster(Network):
 
     def _software(self, nodeid: int) -> RehearsedSoftware:
         return cast("RehearsedSoftware", self.nodes[nodeid].guard.software)
-
-    @property
-    def all_reached(self) -> bool:
-        """True if users can reach every service."""
-        return all(timeline.is_available for timeline in self.timelines.values())
 
     def group(self, label: str) -> Group:
         """Return the group of the named service."""

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import sys
 import time
+from collections import Counter, deque
 from collections.abc import Generator, Mapping, Sequence
-from concurrent.futures import Future, ProcessPoolExecutor, as_completed
-from concurrent.futures.process import BrokenProcessPool
-from contextlib import closing, suppress
+from contextlib import closing
+from math import inf
 from multiprocessing import get_context
+from multiprocessing.connection import Connection, wait
+from multiprocessing.process import BaseProcess
 from pathlib import Path
-from typing import Final, TextIO
+from typing import Final, TextIO, cast
 
 from aisexec.config.amf.load import amf_path
 from aisexec.config.explain import check_report
@@ -23,7 +26,7 @@ from aisexec_tools.sim.rehearsal.arguments import durations, switches
 from aisexec_tools.sim.rehearsal.files import DUMMY_AMF, File, Files
 from aisexec_tools.sim.rehearsal.model import read
 from aisexec_tools.sim.rehearsal.options import FOUND, INCOMPLETE, OK, Options
-from aisexec_tools.sim.rehearsal.rehearsal import Rehearsal, Results, Task
+from aisexec_tools.sim.rehearsal.rehearsal import TIMES, Rehearsal, Results, Task
 from aisexec_tools.sim.rehearsal.report import data, report
 from aisexec_tools.sim.rehearsal.scenario import Outcome, Run, Scenario, Setting, perform
 from aisexec_tools.sim.views.picture import svg
@@ -34,6 +37,10 @@ BAR: Final = 30
 """The width of the progress bar, in characters."""
 FOR_REMEDIES: Final = 0.4
 """The fraction of the time limit that is reserved for testing remedies."""
+STARTED_MAX: Final = TIMES + 1
+"""The limit of started clusters that are kept: one for each timing of the single failures, and a remedy's."""
+WAIT_MAX: Final = 3600.0
+"""The longest single wait for the workers, in seconds. `poll` refuses very long ones."""
 
 
 class UsageError(Exception):
@@ -112,23 +119,26 @@ def _show(arguments: Options, setting: Setting, results: Results) -> None:
 
 
 class WorkerPool:
-    """A pool of worker processes that run scenarios within a time limit."""
+    """Runs scenarios within a time limit, each in a worker process of its own.
+
+    The start of the cluster is a quarter of a typical run, and equal for all scenarios with one setting and
+    seed. The pool therefore simulates it once, and forks the workers from the result. It starts no threads.
+    """
 
     def __init__(self, processes: int, seconds: float, stream: TextIO) -> None:
         """Create a pool. `seconds` is the limit, 0 for none. Progress goes to `stream` if it is a terminal.
         """
         self._begin = time.monotonic()
-        self._seconds = seconds or float("inf")
+        self._seconds = seconds or inf
         self._stream = stream if stream.isatty() else None
         self._processes = processes
-        self._pool: ProcessPoolExecutor | None = None
+        self._started: dict[tuple[Setting, int], Run] = {}
+        """The runs that wait before their first failure, by setting and seed. Only workers continue them."""
 
     def close(self) -> None:
-        """Clear the progress bar and cancel the runs that have not started."""
+        """Clear the progress bar."""
         if self._stream is not None:
             self._stream.write("\r\033[K")
-        if self._pool is not None:
-            self._pool.shutdown(cancel_futures=True)
 
     def perform(self, tasks: Sequence[Task], word: str) -> Mapping[Task, Outcome]:
         """Run as many tasks as time allows. `word` names the phase for the progress bar."""
@@ -141,28 +151,50 @@ class WorkerPool:
         return done
 
     def _outcomes(self, tasks: Sequence[Task], until: float) -> Generator[tuple[int, Outcome], None, None]:
-        """Yield the index and outcome of each task that finishes before the deadline."""
-        if self._processes == 1 or len(tasks) == 1:
-            for place, task in enumerate(tasks):
-                if place and time.monotonic() > until:
-                    return
-                yield place, perform(*task)
-            return
-        if self._pool is None:
-            self._pool = ProcessPoolExecutor(self._processes, get_context("spawn"), begin_worker)
-        with interrupts_blocked():
-            waiting: dict[Future[Outcome], int] = {
-                self._pool.submit(perform, *task): place for place, task in enumerate(tasks)
-            }
+        """Yield the index and outcome of each task that finishes before the deadline.
+
+        If the tasks run one at a time, the first one always runs, and the deadline interrupts none.
+        """
+        is_serial = self._processes == 1 or len(tasks) == 1
+        users = Counter((setting, scenario.seed) for setting, scenario in tasks)
+        waiting = deque(enumerate(tasks))
+        workers: dict[Connection, tuple[int, BaseProcess]] = {}
         try:
-            with suppress(TimeoutError):
-                for future in as_completed(waiting, max(0.1, until - time.monotonic())):
-                    yield waiting[future], future.result()
-        except BrokenProcessPool:
-            raise UsageError("a worker process was killed (out of memory?)") from None
+            while waiting or workers:
+                while waiting and len(workers) < self._processes:
+                    place, (setting, scenario) = waiting.popleft()
+                    if (place or not is_serial) and time.monotonic() > until:
+                        return
+                    started = self._started_run(setting, scenario.seed, users[setting, scenario.seed])
+                    with interrupts_blocked():
+                        pipe, process = _fork(setting, scenario, started)
+                        workers[pipe] = place, process
+                timeout = None if is_serial else min(until - time.monotonic(), WAIT_MAX)
+                ready = cast("list[Connection]", wait(list(workers), timeout))
+                if not ready and time.monotonic() > until:
+                    return
+                for pipe in ready:
+                    place, process = workers[pipe]
+                    outcome = _receive(pipe, process)
+                    del workers[pipe]
+                    _end(pipe, process)
+                    yield place, outcome
         finally:
-            for future in waiting:
-                future.cancel()
+            for pipe, (_, process) in workers.items():
+                _end(pipe, process)
+
+    def _started_run(self, setting: Setting, seed: int, users: int) -> Run | None:
+        """Return the started cluster for `users` tasks, or None if each worker should start its own.
+
+        This process starts one cluster at a time, which saves no time if all users can run at once.
+        """
+        key = setting, seed
+        if key not in self._started and users > self._processes:
+            if len(self._started) == STARTED_MAX:
+                self._started.popitem()[1].stage.end()  # the first ones are needed again by later phases
+            self._started[key] = run = Run(setting, Scenario(seed=seed))
+            run.start()
+        return self._started.get(key)
 
     def _progress(self, word: str, done: int, wanted: int) -> None:
         if self._stream is None:
@@ -170,6 +202,43 @@ class WorkerPool:
         full = BAR * done // max(1, wanted)
         bar = "#" * full + "." * (BAR - full)
         left = max(0.0, self._begin + self._seconds - time.monotonic())
-        time_left = f", {left:.0f} s at most" if left < float("inf") else ""
+        time_left = f", {left:.0f} s at most" if left < inf else ""
         self._stream.write(f"\r[{bar}] {word}: {done} of {wanted}{time_left}\033[K")
         self._stream.flush()
+
+
+def _fork(setting: Setting, scenario: Scenario, started: Run | None) -> tuple[Connection, BaseProcess]:
+    """Start a worker for one scenario. Return the pipe on which it sends the outcome, and the process."""
+    context = get_context("fork")
+    reader, writer = context.Pipe(duplex=False)
+
+    def work() -> None:
+        gc.freeze()  # a collection would write to all inherited objects, and so copy their pages
+        begin_worker()
+        writer.send(perform(setting, scenario) if started is None else started.finish(scenario))
+
+    process = context.Process(target=work, name="rehearsal")
+    with writer:
+        try:
+            process.start()
+        except OSError as error:
+            raise UsageError(f"cannot start a worker process: {error.strerror}; try fewer --jobs") from None
+    return reader, process
+
+
+def _receive(pipe: Connection, process: BaseProcess) -> Outcome:
+    """Return a worker's outcome. Raise UsageError if the worker was killed."""
+    try:
+        return cast("Outcome", pipe.recv())
+    except (EOFError, OSError):
+        process.join()
+    if process.exitcode is not None and process.exitcode < 0:
+        raise UsageError("a worker process was killed (out of memory?)")
+    raise RuntimeError("the simulation of a scenario has failed; its traceback is above")
+
+
+def _end(pipe: Connection, process: BaseProcess) -> None:
+    process.kill()
+    process.join()
+    process.close()
+    pipe.close()

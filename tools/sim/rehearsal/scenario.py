@@ -99,6 +99,8 @@ class Run:
             model, scenario.seed, watchdog=setting.watchdog, behaviour=behaviour, traced=traced
         )
         self._random = random.Random(scenario.seed)
+        self._before: dict[str, frozenset[int]] = {}
+        """The nodes on which each service ran when the cluster had started."""
         self._began = 0.0
         self._failed_at: list[float] = []
 
@@ -113,14 +115,25 @@ class Run:
 
     def outcome(self) -> Outcome:
         """Run the scenario and return its outcome."""
+        self.start()
+        return self.finish(self.scenario)
+
+    def start(self) -> None:
+        """Run until the first failure is due. Of the scenario, only the seed affects this part."""
         stage = self.stage
         for place, node in enumerate(stage.nodes.values()):
             stage.at(0.1 * place, node.start)
         stage.watch()
         self._wait(0.0, self._recovery_timeout)
-        before = {label: line.where(stage.now) for label, line in stage.timelines.items()}
+        self._before = {label: line.where(stage.now) for label, line in stage.timelines.items()}
         self._pass(self._random.uniform(0.0, SPREAD))
         self._began = stage.now
+
+    def finish(self, scenario: Scenario) -> Outcome:
+        """Inject the failures of any scenario that has the seed of this started run."""
+        assert scenario.seed == self.scenario.seed, "the start depends on the seed"
+        assert not self._failed_at, "a run has only one scenario"
+        stage, self.scenario = self.stage, scenario
         for failure in self.scenario.failures:
             if self._failed_at and self.scenario.gap:
                 self._pass(self.scenario.gap)
@@ -136,7 +149,7 @@ class Run:
                     self._wait(self.model.lease + CALM, left + self._recovery_timeout)
         return Outcome(
             self.scenario,
-            tuple(self._effect(label, tuple(sorted(nodes))) for label, nodes in before.items()),
+            tuple(self._effect(label, tuple(sorted(nodes))) for label, nodes in self._before.items()),
             tuple(sorted(stage.resets)),
             stage.now,
         )
@@ -186,7 +199,7 @@ class Run:
 
 
 def perform(setting: Setting, scenario: Scenario) -> Outcome:
-    """Run a scenario. Worker processes call this."""
+    """Run a scenario from the start of its cluster."""
     return Run(setting, scenario).outcome()
 
 
