@@ -2,21 +2,35 @@
 
 import re
 import struct
+from functools import partial
 from math import inf
 
 from google.protobuf.message import DecodeError
 
-from aisexec_tools.gateway import errors, limits
+from aisexec_tools.gateway import api, errors, limits
+from aisexec_tools.gateway._exchange import Exchange
 from aisexec_tools.gateway._http2 import DATA, END, REQUEST
-from aisexec_tools.gateway.api import BY_GRPC_PATH
 from aisexec_tools.gateway.errors import CallError, invalid
 from aisexec_tools.gateway.long_answers import SharedEvents, framed, packed_bytes, protobuf_plan
 from aisexec_tools.gateway.messages import CLASSES, with_header
 from aisexec_tools.gateway.unsent import Unsent
+from tests.twins import exchange, gateway_operations
 
 PREFIX = struct.Struct("!BI")
 TIMEOUT = re.compile(rb"([0-9]{1,8})([HMSmun])")
 SECONDS = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
+
+
+def with_twins(method):
+    """Return a method that uses no compiled code, so that a fuzzer sees its branches."""
+    if getattr(method.begin, "func", None) is not Exchange:
+        return method
+    translate, statuses = method.begin.args
+    translate = getattr(gateway_operations, translate.__name__, translate)
+    return method._replace(begin=partial(exchange.Exchange, translate, statuses))
+
+
+BY_GRPC_PATH = {path: with_twins(method) for path, method in api.BY_GRPC_PATH.items()}
 
 
 class GrpcCall:

@@ -59,7 +59,10 @@ def packed_bytes(value: Any) -> int:
     if type(value) is Rows:
         return value.items.buffer_size
     if type(value) is list:
-        return max(map(packed_bytes, value), default=0)
+        for one in value:
+            if size := packed_bytes(one):
+                return size
+        return 0
     for name, one in value.items():
         if (type(one) is Rows or name in _NESTED) and (size := packed_bytes(one)):
             return size

@@ -12,12 +12,12 @@ import gevent
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Error, Failure
+from aisexec_tools.gateway._operations import entry_fields
 from aisexec_tools.gateway.calls import Client
 from aisexec_tools.gateway.errors import OF_STORE, TOO_LARGE, TOO_MANY_REQUESTS, CallError, Status
 from aisexec_tools.gateway.limits import BODY_BYTES_MAX, STREAM_REQUESTS_MAX, STREAM_WATCHES_MAX
 from aisexec_tools.gateway.long_answers import SharedEvents, pick, rows
 from aisexec_tools.gateway.messages import ONEOF, Fields
-from aisexec_tools.gateway.operations import entry_fields
 from aisexec_tools.gateway.store import Store
 
 NO_WATCH: Final = -1

@@ -1,7 +1,4 @@
-"""Translates etcd's Range, Put, DeleteRange and Txn into the store's requests, and their results back.
-
-A translation also returns the function that makes the answer, so that each field of a request is read once.
-"""
+"""The plain twin of aisexec_tools.gateway._operations."""
 
 from __future__ import annotations
 
