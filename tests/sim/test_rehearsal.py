@@ -12,12 +12,12 @@ import pytest
 from aisexec.config.explain import check_report
 from aisexec_tools.sim.rehearsal.arguments import durations, switches
 from aisexec_tools.sim.rehearsal.edits import edited
-from aisexec_tools.sim.rehearsal.failures import Failure, single
+from aisexec_tools.sim.rehearsal.failures import SLOW_STOP, Failure, single
 from aisexec_tools.sim.rehearsal.files import DUMMY_AMF, File, Files
 from aisexec_tools.sim.rehearsal.model import read
 from aisexec_tools.sim.rehearsal.rehearsal import Rehearsal
 from aisexec_tools.sim.rehearsal.report import data, report
-from aisexec_tools.sim.rehearsal.scenario import Run, Scenario, Setting, perform
+from aisexec_tools.sim.rehearsal.scenario import Durations, Run, Scenario, Setting, perform
 from aisexec_tools.sim.views.picture import svg
 from aisexec_tools.sim.views.trace import trace
 from tests.harness.shared.sim.rehearsal import DB, cluster
@@ -347,6 +347,16 @@ safAmfCluster = demo {
 }
 """,
 }
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("form", FORMS)
+def test_slow_stop_affects_the_program_that_already_runs(form):
+    files = cluster("alpha beta gamma", FORMS[form])
+    move = Failure("move", service="db")
+    (slowed,) = perform(Setting(files), Scenario((Failure("slow stop", service="db"), move))).effects
+    (slow,) = perform(Setting(files, (Durations("db", stop=SLOW_STOP),)), Scenario((move,))).effects
+    assert slowed.downtime == pytest.approx(slow.downtime, abs=0.5)
 
 
 @pytest.mark.parametrize("form", FORMS)

@@ -161,7 +161,7 @@ def _slow_start(stage: RehearsedCluster, failure: Failure) -> None:
 
 
 def _slow_stop(stage: RehearsedCluster, failure: Failure) -> None:
-    stage.behaviour_of(failure.service).stop = SLOW_STOP
+    stage.slow_down_stop(failure.service, SLOW_STOP)
 
 
 def _fail_stops(stage: RehearsedCluster, failure: Failure) -> None:

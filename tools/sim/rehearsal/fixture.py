@@ -272,6 +272,12 @@ class RehearsedCluster(Network):
         for nodeid in self.nodes:
             self._software(nodeid).hang(service)
 
+    def slow_down_stop(self, service: str, seconds: float) -> None:
+        """Let a service's processes take longer to stop, including those that already run."""
+        self.behaviour_of(service).stop = seconds
+        for nodeid in self.nodes:
+            self._software(nodeid).update_stop_times()
+
     def kill(self, service: str) -> None:
         """Kill a service's processes on all nodes."""
         for nodeid in self.nodes:

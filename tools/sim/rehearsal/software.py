@@ -16,6 +16,7 @@ from aisexec_tools.sim.cluster.fence_devices import FAILED, Action
 from aisexec_tools.sim.cluster.node import Node
 from aisexec_tools.sim.cluster.software import Software, fence_command
 from aisexec_tools.sim.guard.processes import KILLED, Process, Program
+from aisexec_tools.sim.guard.systemd import Unit
 
 CHECK_TIME: Final = 0.05
 """Seconds that a check takes."""
@@ -71,6 +72,8 @@ class RehearsedSoftware(Software):
         self._ready: dict[str, float] = {}
         """The time from which each started component serves requests."""
         self._hung: set[str] = set()
+        self._servers: dict[str, list[Process | Unit]] = {}
+        """The process, or the unit and its main process, that each component has started last."""
 
     def works(self, component: str) -> bool:
         """Return True if the component would answer a user's request."""
@@ -85,6 +88,12 @@ class RehearsedSoftware(Software):
             for process in self._processes(component):
                 process.stop_time = inf
         self._stage.changed()
+
+    def update_stop_times(self) -> None:
+        """Give the running programs the stop time of their service. A hanging one still never stops."""
+        for component, servers in self._servers.items():
+            for server in servers:
+                server.stop_time = max(server.stop_time, self._stage.behaviour(component).stop)
 
     def die(self, service: str) -> None:
         """Kill a service's processes. Only a check or systemd notices those that a command started."""
@@ -120,6 +129,7 @@ class RehearsedSoftware(Software):
     def _serve(self, process: Process) -> None:
         seconds, is_refused = self._begin(process.component)
         process.stop_time = self._stage.behaviour(process.component).stop
+        self._servers[process.component] = [process]
         if is_refused:
             process.finish(seconds, 1)
         elif self._components[process.component].aware:
@@ -131,6 +141,7 @@ class RehearsedSoftware(Software):
         unit.start_time = self._stage.behaviour(process.component).start + is_refused * seconds
         unit.stop_time = self._stage.behaviour(process.component).stop
         self.kernel.systemd.systemctl(process)
+        self._servers[process.component] = [unit] if unit.main is None else [unit, unit.main]
         if is_refused and unit.main is not None:
             unit.main.finish(seconds, 1)
 
