@@ -2,6 +2,7 @@
 
 import random
 import struct
+import tracemalloc
 from array import array
 
 import pytest
@@ -174,6 +175,18 @@ def test_joined_answers_agree_with_the_twin():
         each = [(number(draw), result(draw)) for _ in range(draw.randrange(8))]
         arguments = [draw.getrandbits(64) for _ in each], header(draw), each, draw.choice((100, 4000, 10**6))
         assert _kv_writer.pack_answers(*arguments) == kv_writer.pack_answers(*arguments)
+
+
+def test_value_that_exceeds_the_limit_is_not_copied():
+    entry = kv.Entry(b"key", bytes(1_000_000), 1, 1, 1, 0)
+    answer = kv.Answer(1, kv.Header(1, 1, 1, 1), kv.Found(1, 1, (entry,)))
+    tracemalloc.start()
+    try:
+        assert _kv_writer.pack_answer(answer, 4096) is None
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < len(entry.value) / 10
 
 
 def test_long_result_is_encoded_in_short_pieces():
