@@ -19,7 +19,7 @@ BORDER = {
     f"aisexec_ipc.{name}"
     for name in (
         "_event_batch", "errors", "history", "kv", "kv_codec", "kv_filters", "layout", "layouts", "limits",
-        "cron_record", "state_keys", "status", "structure", "votes",
+        "cron_record", "state_keys", "status", "structure", "_structures", "votes",
     )
 }
 """The IPC modules that both the daemon's services and their clients need."""

@@ -4,10 +4,11 @@ import pytest
 
 from aisexec.services.base.service import Client
 from aisexec.services.data.kv import clients
+from aisexec.services.data.kv._transactions import carry_out
 from aisexec.services.data.kv.messages import Function
 from aisexec.services.data.kv.replica import Outcome
 from aisexec.services.data.kv.store import Store
-from aisexec.services.data.kv.transactions import Transaction
+from aisexec.services.data.kv.transactions import LIMITS
 from aisexec.services.data.kv.watches import Caller
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import CALL, pack_call, pack_request
@@ -29,7 +30,7 @@ def answer(request, body):
     node = clients.Clients(context)
     node.add(Client(1, 1, 0, 0)._replace(event_size=1 << 20))
     node.calls.add(Caller(1, 1), request, Function.READ, body)
-    outcome = Outcome(Transaction(store, has_client=True).run(request))
+    outcome = Outcome(carry_out(store, request, LIMITS, True))
     node.hold(0, kv.Header(1, 1, store.revision, 1), outcome, node.calls.get(1), 0)
     node.release(0)
     [received] = received_answers(context)

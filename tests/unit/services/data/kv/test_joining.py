@@ -5,15 +5,15 @@ from unittest.mock import Mock
 import pytest
 
 from aisexec.services.base.service import Client
-from aisexec.services.data.kv.calls import Calls
-from aisexec.services.data.kv.joining import (
+from aisexec.services.data.kv._requests import (
     JOINED_BYTES_MAX,
     JOINED_CALLS_MAX,
     JOINED_ITEMS_MAX,
     TXN_ITEMS_MAX,
-    join,
     unpack_writes,
 )
+from aisexec.services.data.kv.calls import Calls
+from aisexec.services.data.kv.joining import join
 from aisexec.services.data.kv.messages import Function
 from aisexec.services.data.kv.watches import Caller
 from aisexec_ipc import kv

@@ -1,6 +1,5 @@
 """The store gives the answers of a list of complete snapshots, and a refused call changes nothing."""
 
-import itertools
 import math
 import random
 import sys
@@ -10,10 +9,11 @@ import pytest
 
 from aisexec.services.base.machine import Pace
 from aisexec.services.data.kv import entries, history, transfer
+from aisexec.services.data.kv._transactions import carry_out
 from aisexec.services.data.kv.answers import AHEAD_BYTES, Answers
 from aisexec.services.data.kv.bulk_events import within
 from aisexec.services.data.kv.store import Lease, Stamp, Store
-from aisexec.services.data.kv.transactions import LIMITS, Transaction, get_plainly, put_plainly
+from aisexec.services.data.kv.transactions import LIMITS
 from aisexec.services.data.kv.validation import validate
 from aisexec.services.data.kv.watches import Caller, Watches
 from aisexec_ipc import kv
@@ -26,7 +26,7 @@ ENDS = [b"", b"", kv.TO_THE_END, *KEYS]
 
 def call(store, operation, limits=LIMITS):
     validate(operation)
-    result = Transaction(store, limits, has_client=True).run(operation)
+    result = carry_out(store, operation, limits, True)
     store.commit()
     return result
 
@@ -38,33 +38,6 @@ def refusal(store, operation, limits=LIMITS):
     assert not store.commit()
     assert (store.revision, store.entries) == before
     return caught.value.error
-
-
-def test_plain_put_does_what_a_transaction_does():
-    draw, limits, plain = random.Random(1), LIMITS._replace(keys=4, size=20), 0
-    store, twin = Store(), Store()
-    store.leases[1], twin.leases[1] = Lease(5), Lease(5)
-    for _ in range(1000):
-        key, options = draw.choice(KEYS), (draw.random() < 0.1 for _ in range(3))
-        put = Put(key, draw.randbytes(draw.randrange(9)), draw.randrange(3), *options)
-        if draw.random() < 0.3:
-            assert call(store, Delete(key)) == call(twin, Delete(key))
-        elif (found := put_plainly(store, put, limits)) is not None:
-            plain += 1
-            assert found == Transaction(twin, limits, has_client=True).run(put)
-        assert (store.commit(), store.entries, store.leases) == (twin.commit(), twin.entries, twin.leases)
-    assert plain > 100
-
-
-def test_plain_get_reads_what_a_transaction_reads():
-    store = Store()
-    for key in KEYS[:3] * 2:
-        call(store, Put(key, b"value"))
-    fields = itertools.product(KEYS, ENDS, (-1, 0, 1), (-1, 0, 2, 99), (False, True), (False, True))
-    results = {read: get_plainly(store, read) for read in map(Range._make, fields)}
-    plain = {read: found for read, found in results.items() if found is not None}
-    assert plain == {read: call(store, read) for read in plain}
-    assert {found.total for found in plain.values()} == {0, 1}
 
 
 @pytest.mark.tier("ci", from_seed=3)
