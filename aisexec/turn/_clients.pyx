@@ -12,7 +12,7 @@ from aisexec_ipc.server._state cimport ConnectionState, RequestsState
 
 from aisexec.node.effects import Respond
 from aisexec.turn import callers, pacing
-from aisexec_ipc.limits import REFUSALS_PER_TURN, REQUESTS_PER_TURN
+from aisexec_ipc.limits import REFUSALS_PER_TURN
 
 cdef enum:
     # Answering queries may extend a wait by this multiple of its length on a LAN.
@@ -20,7 +20,6 @@ cdef enum:
     NOT_ORDINARY = -2
 
 cdef double _client_wait = pacing.CLIENT_WAIT
-cdef Py_ssize_t _per_turn = REQUESTS_PER_TURN
 cdef Py_ssize_t _callers_max = callers.CALLERS_MAX
 cdef int REFUSALS_MAX = REFUSALS_PER_TURN
 cdef int MISSES_MAX = pacing.MISSES_MAX
@@ -287,7 +286,7 @@ cdef class Clients:
         cdef list messages
         cdef tuple known
         cdef object head = None
-        unread = self.environment.take_announced(conn.fd, _per_turn)
+        unread = self.environment.take_announced(conn.fd, conn.per_turn)
         if unread <= 0:
             self.more = True
             return 0

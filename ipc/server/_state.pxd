@@ -20,6 +20,7 @@ cdef class ConnectionState:
     cdef public Ring request_ring
     cdef public Ring event_ring
     cdef public list held
+    cdef public Py_ssize_t per_turn
     cdef public Py_ssize_t unread
     cdef public Py_ssize_t unnotified
     cdef public int fd

@@ -27,6 +27,8 @@ class ConnectionState:
     event_ring: Ring
     held: list[bytes]
     """Requests that were read from the ring but not yet accepted by the handler."""
+    per_turn: int
+    """The most requests that one turn of the loop takes from this client."""
     unread: int
     """The number of requests in the ring whose notification bytes have been read."""
     unnotified: int

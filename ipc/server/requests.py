@@ -12,11 +12,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from aisexec_ipc.layouts.headers import REQUEST_HEADER
-from aisexec_ipc.limits import (
-    REFUSALS_PER_TURN,
-    REQUESTS_PER_TURN,
-    TURN_TIME,
-)
+from aisexec_ipc.limits import REFUSALS_PER_TURN, TURN_TIME
 from aisexec_ipc.server import backlogs
 from aisexec_ipc.server._state import RequestsState
 from aisexec_ipc.server.connection import DISCONNECTED, Connection
@@ -54,7 +50,6 @@ class Requests(RequestsState):
         self.has_room = True
         self._deadline = 0.0
         self.taken = 0
-        self.per_turn = REQUESTS_PER_TURN
         self.handled = 0
         """The number of requests accepted since the server last reset this counter."""
 
@@ -102,7 +97,7 @@ class Requests(RequestsState):
 
         The connection is passed to its owner's `schedule_close` again at the end of the backlog.
         """
-        if not backlogs.load_next(conn, self.per_turn):
+        if not backlogs.load_next(conn, conn.per_turn):
             return False
         conn.draining = True
         conn.stopped = False
@@ -147,7 +142,7 @@ class Requests(RequestsState):
 
     def _serve(self, conn: Connection) -> int:
         """Pass one turn's share of a client's requests to the handler, and return how many it accepted."""
-        if conn.draining and not conn.held and not backlogs.load_next(conn, self.per_turn):
+        if conn.draining and not conn.held and not backlogs.load_next(conn, conn.per_turn):
             conn.draining = False
             conn.owner.schedule_close(conn)
             return 0
@@ -201,7 +196,7 @@ class Requests(RequestsState):
     def _read(self, conn: Connection) -> list[bytes]:
         if not conn.unread:
             try:
-                conn.unread = len(conn.sock.recv(self.per_turn))
+                conn.unread = len(conn.sock.recv(conn.per_turn))
             except BlockingIOError:
                 return []
             except OSError as error:

@@ -25,7 +25,7 @@ import gevent
 import pytest
 from gevent.hub import get_hub
 
-from aisexec_ipc import limits
+from aisexec_ipc import kv, limits
 from aisexec_ipc import zerocopy as zerocopy_module
 from aisexec_ipc._ring import Ring
 from aisexec_ipc.addresses import abstract_address
@@ -649,6 +649,17 @@ def test_directory_replaced_by_a_link_is_not_followed(world: World, tmp_path: Pa
 
 
 # ---------------------------------------------------------------- events
+
+
+def test_a_service_can_have_a_larger_share_of_each_turn(world: World, monkeypatch) -> None:
+    assert kv.SERVICE_NAME in limits.REQUESTS_PER_TURN_BY_SERVICE
+    share = 2 * limits.REQUESTS_PER_TURN
+    monkeypatch.setitem(limits.REQUESTS_PER_TURN_BY_SERVICE, SERVICE, share)
+    client = world.client()
+    for _ in range(2 * share):
+        client.send(request(SILENT, b""))
+    assert client.call(b"last") == b"last"
+    assert max(world.toy.batches) == share
 
 
 def test_event_bytes_match_events_and_are_batched(world: World) -> None:
