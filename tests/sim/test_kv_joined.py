@@ -152,6 +152,17 @@ def test_joined_calls_pass_the_checkers_under_a_fault(fault, write_each):
     assert write_each.called
 
 
+def test_requests_beyond_the_limit_are_refused_without_being_joined(cluster, monkeypatch):
+    caller, room = cluster.clients[1], 3
+    caller.ask(kv.Put(b"first"))
+    monkeypatch.setattr("aisexec.services.data.kv.calls.CALLS_MAX", room)
+    with patch.object(engine, "join", side_effect=engine.join) as join:
+        send_together(caller, [kv.Put(b"k")] * 10)
+        results = [answer.result for answer in answers_of(cluster, caller, 10)]
+    assert results.count(kv.Failure(kv.Error.TOO_MANY_REQUESTS)) == 10 - room
+    assert not join.called
+
+
 def test_two_servers_keep_joined_puts_through_a_power_cut(write_each):
     plan = TWO + "heal 6\n" + series((1, 2), 2, 6, 0.003) + each(2.0125, "unplug", (1, 2))
     checked(simulate(plan + each(3, "start", (1, 2)) + client(9, 2, "read")))

@@ -10,6 +10,7 @@ from typing import Final
 
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
+from aisexec.services.data.kv._requests import JOINED_BYTES_MAX, JOINED_CALLS_MAX
 from aisexec.services.data.kv.joining import Joined
 from aisexec.services.data.kv.messages import Function
 from aisexec.services.data.kv.pipelines import Pipelines
@@ -126,6 +127,12 @@ class Calls:
         self.pipelines.on_call(caller.client)
         if self._alarm is None:
             self._alarm = self._context.call_later(CALL_TIMEOUT, self._expire)
+
+    @property
+    def has_room_for_series(self) -> bool:
+        """True if the longest series fits. A refused one would be decoded again for each of its requests."""
+        has_bytes = self._bytes + JOINED_CALLS_MAX * JOINED_BYTES_MAX <= CALL_BYTES_MAX
+        return has_bytes and self._requests + JOINED_CALLS_MAX <= CALLS_MAX
 
     @property
     def is_empty(self) -> bool:
