@@ -34,10 +34,12 @@ def links(page: str, tree: nodes.document) -> Iterator[tuple[str, str, str, bool
         if link.get("refdomain") == "doc":
             yield link["reftarget"], link.get("reftargetid") or "", link.astext(), False
     if page == GLOSSARY:
-        for row in tree.findall(nodes.row):
-            if link := row.next_node(addnodes.pending_xref):
-                for term in row[0].astext().split(","):
-                    yield link["reftarget"], link.get("reftargetid") or "", term, True
+        for entry in tree.findall(nodes.section):
+            is_title = entry.parent is tree
+            if not is_title and (link := entry.next_node(addnodes.pending_xref)):
+                synonyms = entry.findall(nodes.emphasis)
+                for term in (entry[0], *synonyms):
+                    yield link["reftarget"], link.get("reftargetid") or "", term.astext(), True
 
 
 def collect(app: Sphinx, tree: nodes.document) -> None:

@@ -100,7 +100,7 @@ def test_guides_lead_to_the_meaning_of_ring_token_and_lease() -> None:
     using = [page for page, text in guides.items() if term.search(not_prose.sub("", without_code(text)))]
     assert using
     unlinked = [page.name for page in using if not definition.search(guides[page])]
-    assert unlinked == [], "link the first use to ../reference/glossary.md"
+    assert unlinked == [], "link the first use to its heading in ../reference/glossary.md"
 
 
 def test_page_of_commands_is_current() -> None:
