@@ -10,7 +10,7 @@
 # make coverage    line coverage, also as HTML in build/coverage/html
 # make sim         ten thousand simulated clusters, and large rings (minutes)
 # make fuzz        run atheris on every decoder of external input (a minute each)
-# make bench       compare throughput, latency and CPU use with corosync (root; half an hour)
+# make bench       compare throughput, latency and CPU use with corosync (root; about an hour)
 # make libais      build the C library in libais/lib
 # make examples    build the example programs in build/examples
 # make install     install into PREFIX (/usr/local) below DESTDIR; `make uninstall` removes it

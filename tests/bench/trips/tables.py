@@ -1,4 +1,4 @@
-"""Write the part's results as the Markdown tables of docs/internals/speed.md."""
+"""Write the part's results as Markdown tables."""
 
 from __future__ import annotations
 
