@@ -1,6 +1,6 @@
 """A promotable agent gets the calls that Pacemaker's scheduler plans, in the same order.
 
-The exceptions are those in docs/operating/coming-from-pacemaker.md.
+The exceptions are those in docs/reference/recipe-cases.md.
 """
 
 import os
