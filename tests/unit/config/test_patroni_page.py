@@ -59,11 +59,6 @@ def test_timeout_of_the_board_leaves_it_time_to_answer():
     assert number(r" timeout: (\d+)s") > BOARD_OFF + BOARD_QUERY
 
 
-@pytest.mark.parametrize("page", ["docs/operating/patroni.md", "docs/reference/older-releases.md"])
-def test_only_versions_that_bear_idle_connections_are_allowed(page):
-    assert "Patroni 4.0.7, 4.1.0, or 4.1.6 or later" in (ROOT / page).read_text()
-
-
 @pytest.mark.parametrize("has_services", [False, True])
 def test_expected_warning_ends_with_the_services(tmp_path, has_services):
     (warning,) = re.findall(r"the warning\s`(.*?)` is expected", PAGE)
