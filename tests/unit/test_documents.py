@@ -95,7 +95,7 @@ def test_no_guide_speaks_of_a_release_that_changes_its_meaning(folder: str) -> N
 def test_guides_lead_to_the_meaning_of_ring_token_and_lease() -> None:
     not_prose = re.compile(r"<!--.*?-->|^(?:#|    )[^\n]*|`[^`]*`|\]\([^)]*\)", re.M | re.S)
     term = re.compile(r"\b(rings?|(?<!fencing )token|leases?)\b", re.I)
-    definition = re.compile(r"\]\([^)]*(glossary\.md|#the-lease)\)")
+    definition = re.compile(r"\]\([^)]*(glossary\.md[^)]*|#the-lease)\)")
     guides = {page: page.read_text() for page in PAGES if page.parent.name in ("operating", "programming")}
     using = [page for page, text in guides.items() if term.search(not_prose.sub("", without_code(text)))]
     assert using
