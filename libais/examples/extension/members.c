@@ -1,4 +1,4 @@
-/* A Python extension module that links libais. See docs/programming/c.md. */
+/* A Python extension module that links libais. See docs/reference/api-cases.md. */
 #define PY_SSIZE_T_CLEAN
 #include <Python.h>
 #include <saClm.h>
