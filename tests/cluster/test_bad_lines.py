@@ -137,7 +137,7 @@ def test_large_values_on_a_narrow_line_change_no_membership(narrow, new_cluster,
 
 
 def test_small_window_outlasts_a_sudden_slowdown(new_cluster, tmp_path):
-    """This follows the advice on narrow lines in docs/operating/tuning.md."""
+    """This follows the advice on narrow lines in docs/reference/quorum-cases.md."""
     value = os.urandom(900_000)
     cluster = new_cluster("aaa", settings(tmp_path, {**TIMING, "max_messages": 2, "window_size": 6}))
     with Lines(cluster.network) as lines:

@@ -157,7 +157,7 @@ def must_serve(pair, present):
 
 
 def _may_wait(pair, present):
-    """Return the parts that wait for safety. docs/operating/guarantees.md lists them.
+    """Return the parts that wait for safety. docs/reference/quorum-cases.md lists them.
 
     A service whose stop fails needs no entry, because it goes on running where it is.
     """
