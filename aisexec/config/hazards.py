@@ -168,7 +168,7 @@ def _unprotected_drbd(wanted: Prerequisite, machine: Machine) -> Iterator[Unmet]
     subjects = [resource] if resource else _drbd_devices(unit, device, machine)
     if lack := next(filter(None, (machine.drbd_risk(path, subject) for subject in subjects)), ""):
         problem = f"a failover can lose committed writes, because {lack}"
-        remedy = "give DRBD protocol C, and a fence handler or quorum (docs/operating/storage.md)"
+        remedy = "give DRBD protocol C, and a fence handler or quorum (docs/operating/drbd.md)"
         yield Unmet(problem, f"{remedy}, or add `accept_lost_commits = yes` to the service")
 
 

@@ -270,7 +270,7 @@ SERVICE: Final = {
     "accept_lost_commits": Key(
         "yes",
         "Lets the service use [DRBD without a fence handler or quorum]"
-        "(../operating/storage.md#without-a-fence-device). **A failover can then lose committed writes.**",
+        "(../operating/drbd.md#without-a-fence-device). **A failover can then lose committed writes.**",
         "`no`",
     ),
     "unfenced_takeover": Key(

@@ -1,4 +1,4 @@
-"""Sets up replicated MariaDB as docs/operating/recipes.md says, and gives its replicas trouble."""
+"""Sets up replicated MariaDB as docs/operating/mariadb.md says, and gives its replicas trouble."""
 
 import re
 import shlex
@@ -52,8 +52,8 @@ class Database(Replicated):
 
     def set_up(self, edit=str):
         """`edit` changes the recipe's first.sql and its service."""
-        self.page = Page("recipes", self.servers)
-        self._section = self.page.section("Replicated MariaDB")
+        self.page = Page("mariadb", self.servers)
+        self._section = self.page.section("Prepare the servers")
         self.steps = re.findall(r"^\d\. `(.+)`$", self._section, re.M)
         # A server that is stopped in the middle of its start can hang.
         self.run_everywhere("systemctl start mariadb")

@@ -1,4 +1,4 @@
-"""Sets up replicated Redis as docs/operating/recipes.md says."""
+"""Sets up replicated Redis as docs/operating/redis.md says."""
 
 from tests.drop_in.replicated import Replicated
 from tests.drop_in.writer import PASSWORD
@@ -28,10 +28,10 @@ class Redis(Replicated):
         return f"{self.client} info replication; tail -15 /var/log/redis/redis-server.log"
 
     def set_up(self):
-        self.page = Page("recipes", self.servers)
+        self.page = Page("redis", self.servers)
         self.run_everywhere(configuration(self.page) + self.page.block("dpkg-statoverride"))
         self.await_health()
-        apply(self.servers["alpha"], "amf.conf", Page("replicas", self.servers).block("service db {"))
+        apply(self.servers["alpha"], "amf.conf", self.page.block("service db {"))
 
     def ask(self, name, command):
         return self.servers[name].run(f"{self.client} {command}", TIMEOUT).strip()

@@ -1,4 +1,4 @@
-"""Tests the DRBD service of docs/operating/storage.md with LINBIT's agent, but without the kernel module.
+"""Tests the DRBD service of docs/operating/drbd.md with LINBIT's agent, but without the kernel module.
 
 Shell functions stand in for the commands of DRBD 8.4, and one loop device for the replicated disk.
 """
@@ -55,9 +55,7 @@ drbdadm() {
 @pytest.mark.parametrize("with_program", [True, False])
 def test_drbd_is_promoted_before_it_is_mounted(tmp_path: Path, with_program: bool) -> None:
     need("aa")
-    page = re.search(
-        r"^    service db \{.*?\}", (ROOT / "docs/operating/storage.md").read_text(), re.M | re.S
-    )
+    page = re.search(r"^    service db \{.*?\}", (ROOT / "docs/operating/drbd.md").read_text(), re.M | re.S)
     assert page is not None
     place = tmp_path / "place"
     place.mkdir()

@@ -1,4 +1,4 @@
-"""The check of the MariaDB recipe in docs/operating/recipes.md against a real server on a Unix socket."""
+"""The check of the MariaDB recipe in docs/operating/mariadb.md against a real server on a Unix socket."""
 
 import os
 import re
@@ -23,7 +23,7 @@ TIMEOUT = 60.0
 
 
 def recipes_check():
-    (line,) = re.findall(r"check = .*mariadb-admin.*", (ROOT / "docs/operating/recipes.md").read_text())
+    (line,) = re.findall(r"check = .*mariadb-admin.*", (ROOT / "docs/operating/mariadb.md").read_text())
     (step,) = described(f"service sql {{\n unit = mariadb.service\n {line}\n}}\n", 2).units[0].components
     return step.check.argv
 

@@ -32,7 +32,7 @@ service db {
 
 class Valkey(Redis):
     def set_up(self):
-        self.run_everywhere(configuration(Page("recipes", self.servers)) + INSTALL_VALKEY)
+        self.run_everywhere(configuration(Page("redis", self.servers)) + INSTALL_VALKEY)
         self.await_health()
         apply(self.servers["alpha"], "amf.conf", VALKEY)
 

@@ -1,7 +1,7 @@
 """Follows docs/operating/recipes.md with Debian's unchanged servers, and then disturbs them.
 
 All servers share one cluster without fencing, and go through each event together. alpha and beta have a loop
-device each on the image of every disk. The clients run on gamma. Only the page configures the servers.
+device each on the image of every disk. The clients run on gamma. Only the manual configures the servers.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ CLIENTS = {
         f'echo $word >>/run/words; {SMB} "put /run/words words"', f"{SMB} 'get words /run/got'; cat /run/got"
     ),
 }
-"""The client for each section of the page."""
+"""The client for each recipe. Its page has the same name in lower case."""
 
 CLIENT_PACKAGES = "mariadb-client redis-tools curl smbclient"
 INSTALL = "apt-get install --yes --no-install-recommends"
@@ -67,10 +67,11 @@ ARCHIVES = "/var/cache/apt/archives"
 
 
 class Recipe:
-    """What one section of the page says."""
+    """What a product's page says about running it without replicas."""
 
-    def __init__(self, page, title, text):
-        self.client = CLIENTS[title]
+    def __init__(self, page, client):
+        text = page.path.read_text().partition("\n## Replicated ")[0]
+        self.client = client
         self.before_package = re.findall("Run `(.+?)`. Install", text)
         self.package = re.search("Install `(.+?)`", text)[1]
         self.service = re.search(r"service (\w+) \{", text)[1]
@@ -100,9 +101,8 @@ class Operator:
         self.page = Page("recipes", site)
         self.alpha, self.beta, self.gamma = site.machines.values()
         self.servers = self.alpha, self.beta
-        sections = re.findall(r"^## (\w+)\n(.*?)(?=^## )", self.page.path.read_text(), re.M | re.S)
-        assert [title for title, _ in sections] == list(CLIENTS)
-        self.recipes = [Recipe(self.page, *section) for section in sections]
+        self.products = {name: Page(name.lower(), site) for name in CLIENTS}
+        self.recipes = [Recipe(page, CLIENTS[name]) for name, page in self.products.items()]
         self.words = []
 
     def install(self, machine):
@@ -114,7 +114,7 @@ class Operator:
             for path, text in recipe.additions.items():
                 with machine.path(path).open("a") as file:
                     file.write(f"\n{text}")
-        accounts = self.page.block("useradd").replace("smbpasswd", "yes PASSWORD | smbpasswd -s")
+        accounts = self.products["Samba"].block("useradd").replace("smbpasswd", "yes PASSWORD | smbpasswd -s")
         machine.run(accounts)
         machine.path("/root/amf.conf").write_text("".join(recipe.definition for recipe in self.recipes))
         check = f"cd /root; {self.page.command('aisctl config check')}"
@@ -135,7 +135,8 @@ class Operator:
     def start(self):
         self.page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes"})
         self.wait_active(self.alpha)
-        status, output = self.alpha.call("mariadb", TIMEOUT, self.page.block("create database app"))
+        grant = self.products["MariaDB"].block("create database app")
+        status, output = self.alpha.call("mariadb", TIMEOUT, grant)
         assert status == 0, output
         self.verify("start", self.alpha)
 
@@ -248,7 +249,7 @@ def test_clients_find_their_data_on_one_server_only(attach, site):
     operator = Operator(site)
     page, recipes, (alpha, beta) = operator.page, operator.recipes, operator.servers
     for start in ("mv -T", "systemctl start mariadb", "ssh alpha", "systemctl stop mariadb"):
-        page.skip(start, "test_mariadb_recipe.py copies the data to a replica")
+        operator.products["MariaDB"].skip(start, "test_mariadb_recipe.py copies the data to a replica")
     with_disks = [recipe for recipe in recipes if recipe.device]
     disks = operator.set_up(attach)
 
@@ -303,4 +304,5 @@ def test_clients_find_their_data_on_one_server_only(attach, site):
         command("e2fsck", "-fn", disk)
     log += alpha.run(journal)
     assert not re.findall(".*(?:Traceback|cannot handle|has failed to carry out|cannot be stopped).*", log)
-    page.end()
+    for followed in (page, *operator.products.values()):
+        followed.end()

@@ -1,4 +1,4 @@
-"""Follows the recipe for replicated Redis in docs/operating/recipes.md, with Debian's redis.conf."""
+"""Follows the recipe for replicated Redis in docs/operating/redis.md, with Debian's redis.conf."""
 
 import time
 from contextlib import ExitStack
@@ -43,7 +43,7 @@ def servers(tmp_path, release):
         pytest.skip(reason)
     with ExitStack() as undo:
         servers = Servers(tmp_path, package_for(release), "redis", undo, release=release)
-        page = Page("recipes", servers)
+        page = Page("redis", servers)
         for name in PAIR:
             servers.install(name)
             servers[name].run(configuration(page) + page.block("dpkg-statoverride"))
@@ -53,7 +53,7 @@ def servers(tmp_path, release):
             machine.run("systemctl enable --now corosync")
         alpha = servers["alpha"]
         wait_for(alpha, "aisctl status")
-        apply(alpha, "amf.conf", Page("replicas", servers).block("service db {"))
+        apply(alpha, "amf.conf", page.block("service db {"))
         # The agent notices the replica's link up to three seconds late. Until then, the replica is stale.
         wait_for(alpha, f"{REPLICATED_WRITE} && aisctl status")
         yield servers

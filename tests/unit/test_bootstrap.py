@@ -105,5 +105,5 @@ def test_resource_agents_have_the_distributions_name(source, system, packages):
     Path("/usr/lib/ocf/resource.d/heartbeat/Filesystem").unlink(missing_ok=True)
     advice = bootstrap("ci").stderr.splitlines()[-1]
     assert [word for word in advice.split() if word.startswith("resource-agents")] == packages
-    for page in ("storage", "gfs2", "postgresql"):
+    for page in ("drbd", "gfs2", "postgresql"):
         assert " ".join(packages) in (ROOT / f"docs/operating/{page}.md").read_text()

@@ -41,7 +41,7 @@ SEARCHES = {
     "firewall ports": "operating/security",
     "qdevice": "operating/quorum-device",
     "watchdog": "operating/fencing",
-    "DRBD": "operating/storage",
+    "DRBD": "operating/drbd",
     "Prometheus": "operating/alerts",
     "restore backup": "operating/backup",
     "failback": "operating/placement",

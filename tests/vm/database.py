@@ -1,4 +1,4 @@
-"""Sets up two guests by following docs/operating/storage.md and the pages that it refers to."""
+"""Sets up two guests by following docs/operating/drbd.md and the pages that it refers to."""
 
 from __future__ import annotations
 
@@ -43,15 +43,15 @@ class Database:
         alpha.wait_for("aisctl status")
         version = alpha.run("ls /etc/postgresql").strip()
         self._prepare_postgresql(version)
-        lab.run(replaced(example("storage", "apt-get"), "apt-get install", "dpkg-query --show"))
+        lab.run(replaced(example("drbd", "apt-get"), "apt-get install", "dpkg-query --show"))
         lab.write("/etc/drbd.d/global_common.conf", SLOW_DRBD)
-        resource = replaced(example("storage", "resource r0"), "/dev/disk/by-id/scsi-a", DATA_DISK)
+        resource = replaced(example("drbd", "resource r0"), "/dev/disk/by-id/scsi-a", DATA_DISK)
         lab.write("/etc/drbd.d/r0.res", replaced(resource, "/dev/disk/by-id/scsi-b", DATA_DISK))
-        lab.write("/etc/corosync/drbd-fence-peer", example("storage", "#!/bin/sh"), 0o755)
-        lab.run(example("storage", "drbdadm create-md"))
-        alpha.run(example("storage", "mkfs.ext4"), 2 * TIMEOUT)
-        lab.run(example("storage", "drbdadm down"))
-        service = replaced(example("storage", "service db"), "standby = all", f"standby = all\n{SLOW_AGENT}")
+        lab.write("/etc/corosync/drbd-fence-peer", example("drbd", "#!/bin/sh"), 0o755)
+        lab.run(example("drbd", "drbdadm create-md"))
+        alpha.run(example("drbd", "mkfs.ext4"), 2 * TIMEOUT)
+        lab.run(example("drbd", "drbdadm down"))
+        service = replaced(example("drbd", "service db"), "standby = all", f"standby = all\n{SLOW_AGENT}")
         service = replaced(service, "@15-main.service", f"@{version}-main.service\n{SLOW_UNIT}")
         lab.write("/root/amf.conf", service)
         alpha.run("aisctl config apply --yes /root/amf.conf", 2 * TIMEOUT)

@@ -12,7 +12,7 @@ VOLUME_GROUP_DISK, NFS_DISK = f"{SHARED_DISK}1", f"{SHARED_DISK}2"
 SYSTEM_ID = """sed -i 's/# system_id_source = "none"/system_id_source = "uname"/' /etc/lvm/lvm.conf"""
 CREATE = f"""
 printf ',300M\\n,300M\\n' | sfdisk --quiet {SHARED_DISK}
-{replaced(example("storage", "vgcreate"), "/dev/disk/by-id/scsi-files", VOLUME_GROUP_DISK)}
+{replaced(example("lvm", "vgcreate"), "/dev/disk/by-id/scsi-files", VOLUME_GROUP_DISK)}
 mkfs.ext4 -q {NFS_DISK}
 mount {NFS_DISK} /srv/nfs
 mkdir /srv/nfs/data
@@ -27,7 +27,7 @@ def services() -> str:
     nfs = replaced(example("coming-from-pacemaker", "service nfs"), "/dev/drbd0", NFS_DISK)
     nfs = replaced(nfs, "192.0.2.12", "192.0.2.13")
     container = replaced(example("amf", "run = podman"), "stop = 15s", "stop = 60s")
-    return re.sub(".*agent.*\n", rf"\g<0>{SLOW_AGENT}", example("storage", "service files") + nfs + container)
+    return re.sub(".*agent.*\n", rf"\g<0>{SLOW_AGENT}", example("lvm", "service files") + nfs + container)
 
 
 def test_lvm_nfs_and_a_container_stay_healthy(new_lab):

@@ -31,4 +31,4 @@ def check_drbd(item: Item, component: Component, builder: Builder) -> None:
         return
     if handler := builder.machine.drbd_handler(parameters.get("OCF_RESKEY_drbdconf", "/etc/drbd.conf")):
         what = f"{item.key}: DRBD's handler {handler} does not work with aisexec, because it needs Pacemaker"
-        builder.problems.error(item.where, what, "remove the handler; see docs/operating/storage.md")
+        builder.problems.error(item.where, what, "remove the handler; see docs/operating/drbd.md")

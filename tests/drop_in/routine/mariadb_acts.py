@@ -7,6 +7,7 @@ from tests.drop_in.routine.judge import is_healthy, runs, watch
 from tests.drop_in.writer import USER
 from tests.drop_in.year.recipe import apply
 from tests.drop_in.year.servers import TIMEOUT
+from tests.harness.reader import Page
 
 STALE_AFTER = 12
 """A replica that lacks writes is stale after these seconds."""
@@ -108,7 +109,7 @@ def rewrite_the_configuration(database):
 def upgrade_the_package(database):
     """dpkg-reconfigure runs the package's scripts as an upgrade does."""
     replica = database.replicas()[0]
-    steps = database.page.section("Upgrade a replicated database")
+    steps = Page("recipes", database.servers).section("Upgrade a replicated database")
     for command in re.findall(r"`((?:aisctl node|apt-get|mariadb-upgrade)[^`]*)`", steps):
         command = re.sub("apt-get .*", "dpkg-reconfigure mariadb-server", command.replace("beta", replica))
         command = command.replace("mariadb-upgrade", "mariadb-upgrade --force")

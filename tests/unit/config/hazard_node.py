@@ -86,5 +86,5 @@ def advised_line(problem):
 
 
 def resource_of_manual():
-    examples = (block.text for block in blocks([ROOT / "docs/operating/storage.md"]))
+    examples = (block.text for block in blocks([ROOT / "docs/operating/drbd.md"]))
     return next(text for text in examples if "resource r0 {" in text)

@@ -53,6 +53,6 @@ def test_error_of_the_caller_neither_stops_a_service_nor_releases_its_disk(numbe
 
 def test_manual_has_drbd_fail_io_whenever_it_fails_the_probe():
     """DRBD's ro_open_cond() returns ENODATA without quorum or data, even if I/O is only suspended."""
-    page = (ROOT / "docs/operating/storage.md").read_text()
+    page = (ROOT / "docs/operating/drbd.md").read_text()
     assert "`on-no-quorum io-error;`" in page
     assert "`on-no-data-accessible io-error;`" in page
