@@ -32,7 +32,7 @@ from tests.harness.wait import POLL
 
 pytestmark = pytest.mark.tier("ci")
 
-MANUAL = Path(__file__).parents[2] / "docs/programming/locks.md"
+MANUAL = Path(__file__).parents[2] / "docs/reference/python-cases.md"
 
 
 def started(new_cluster, kinds="aaa", totem=TOTEM, checkout=None, **quorum):
