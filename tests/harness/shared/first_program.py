@@ -14,6 +14,7 @@ from tests.harness.pages import ROOT, blocks
 
 PAGE = ROOT / "docs/programming/python.md"
 TOKEN = re.compile(r"(?<=fencing token )\d+")
+AWAIT_DAEMON = f".venv/bin/python -c 'from libais import lck; lck.Handle(retry_for={TIMEOUT}).close()'"
 
 FILES = dict(re.findall(r"Save this as `(.*?)`:\n\n```python\n(?s:(.*?))```", PAGE.read_text()))
 
@@ -41,6 +42,8 @@ def follow_page(prefix: Path, directory: Path, environment: Mapping[str, str]) -
             assert daemon.stdout.readline() == announcement.splitlines(keepends=True)[0]
             export = daemon.stdout.readline()
             assert export.startswith("export AISEXEC_SOCKET_DIR=/tmp/aisexec-dev-")
+            # The line appears before the daemon listens, and a reader needs a moment to paste it.
+            subprocess.run(["bash", "-c", export + AWAIT_DAEMON], check=True, timeout=TIMEOUT, **options)
             for command, shown in steps:
                 shell = ["bash", "-c", export + command]
                 done = subprocess.run(shell, stderr=subprocess.STDOUT, timeout=TIMEOUT, **options)
