@@ -62,16 +62,17 @@ class ManualPage(Parser):
 
 
 def add_navigation(app: Sphinx, name: str, source: list[str]) -> None:
-    """Derive the sidebar from the lists in index.md, so that the index stays plain Markdown."""
+    """Derive the sidebar from the lists in contents.md, so that this page stays plain Markdown."""
     if name == "reference/commands":
         source[0] += "\n```{toctree}\n:hidden:\n:glob:\n\n/man/*\n```\n"
     if name != "index":
         return
-    trees = []
-    for caption, text in re.findall(r"^#{2,3} (.*)\n((?:(?!#).*\n)*)", source[0], re.M):
-        if links := re.findall(r"^\* \[(.*?)\]\((\S+)\.md\)", text, re.M):
-            entries = "".join(f"{title} <{page}>\n" for title, page in links)
-            trees.append(f"```{{toctree}}\n:hidden:\n:caption: {caption}\n\n{entries}```\n\n")
+    trees = ["```{toctree}\n:hidden:\n\ncontents\n```\n\n"]
+    contents = Path(app.srcdir, "contents.md").read_text()
+    for caption, text in re.findall(r"^## (.*)\n((?:(?!#).*\n)*)", contents, re.M):
+        links = re.findall(r"^\* \[(.*?)\]\((\S+)\.md\)", text, re.M)
+        entries = "".join(f"{title} <{page}>\n" for title, page in links)
+        trees.append(f"```{{toctree}}\n:hidden:\n:caption: {caption}\n\n{entries}```\n\n")
     # A toctree below a section would nest the pages under that section's heading.
     source[0] = source[0].replace("\n## ", f"\n{''.join(trees)}## ", 1)
 

@@ -59,10 +59,11 @@ def test_links_and_named_files_exist(page: Path) -> None:
     assert not wrong
 
 
-def test_index_links_to_every_page() -> None:
-    index = ROOT / "docs" / "index.md"
-    linked = {(index.parent / link.partition("#")[0]).resolve() for link in LINK.findall(index.read_text())}
-    assert set(PAGES) - linked == {index, ROOT / "README.md"}
+def test_contents_link_to_every_page() -> None:
+    """The site's sidebar comes from these links."""
+    contents = ROOT / "docs" / "contents.md"
+    linked = {(contents.parent / link).resolve() for link in LINK.findall(contents.read_text())}
+    assert set(PAGES) - linked == {contents, ROOT / "docs" / "index.md", ROOT / "README.md"}
 
 
 def test_only_the_pages_on_upgrades_name_releases() -> None:
