@@ -134,7 +134,8 @@ def string_literals() -> str:
 
 @pytest.mark.tier("ci")
 def test_documented_log_messages_exist() -> None:
-    page = (ROOT / "docs/operating/troubleshooting.md").read_text()
+    names = ("operating/troubleshooting.md", "reference/service-cases.md")
+    page = "\n".join((ROOT / "docs" / name).read_text() for name in names)
     tables = re.findall(r"^\| Message \|.*\n\|---.*\n((?:\|.*\n)*)", page, re.M)
     lines = [
         line
