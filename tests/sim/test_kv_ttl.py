@@ -4,7 +4,7 @@ import pytest
 
 import libais.kv
 from aisexec.services.data.kv import engine
-from aisexec.services.data.kv.unused_leases import RELEASED_AT_ONCE
+from aisexec.services.data.kv.messages import RELEASED_AT_ONCE
 from aisexec_ipc import kv
 from aisexec_ipc.state_keys import COPYING
 from aisexec_tools.sim.cluster.clients import PROGRAMS

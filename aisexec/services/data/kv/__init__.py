@@ -30,8 +30,8 @@ has no keys.
 
 Any write that overwrites or deletes a key also revokes the key's own lease if that has no keys left. It does
 so for its first 200 such keys. The coordinator sends RELEASE for the others, and whenever the store resumes
-for those that are left (unused_leases.py). A write that replaces a key's own lease is accepted at the limit
-of leases.
+for those that are left (`Replica.unused_leases`). A write that replaces a key's own lease is accepted at the
+limit of leases.
 
 The *coordinator*, which has the lowest id of the members with the store, sends EXPIRE for a lease. A later
 renewal makes that message void. A byte 1 behind a grant, a renewal or a ttl says that its client runs on the

@@ -14,10 +14,10 @@ from aisexec.services.base.part_sender import PartSender
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.data.kv.key_timers import Times
+from aisexec.services.data.kv.messages import Release
 from aisexec.services.data.kv.replica import Replica
 from aisexec.services.data.kv.transactions import EVENT_WORK, LIMITS, Limits
 from aisexec.services.data.kv.transfer import Receiver
-from aisexec.services.data.kv.unused_leases import Release
 from aisexec.services.data.kv.work import CHANGE_WORK, work_of
 from aisexec.services.durable.view_change import ViewNumber
 from aisexec_ipc import kv

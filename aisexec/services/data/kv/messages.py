@@ -7,6 +7,7 @@ from enum import IntEnum
 from typing import Final
 
 from aisexec.services.base.messages import exec_id
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE: Final = 25
 
@@ -56,6 +57,15 @@ INFORMED: Final = struct.Struct("<?")
 TIME: Final = struct.Struct("<qd")
 """A lease, and its remaining seconds."""
 LEASE_ID: Final = struct.Struct("<q")
+
+RELEASED_AT_ONCE: Final = 200
+"""The leases that end with one write, or with one RELEASE."""
+
+
+class Release(NamedTuple):
+    """The content of a RELEASE message, which revokes those of its leases that have no keys."""
+
+    leases: tuple[int, ...]
 
 
 _IDS: Final = tuple(exec_id(SERVICE, function) for function in Function)
