@@ -253,11 +253,27 @@ def unpack_holders(entries: bytes) -> Iterator[tuple[int, ...]]:
         yield *_IDENT.unpack_from(entries, at), *HOLDER.unpack_from(entries, at + _IDENT.size)
 
 
-def unpack_jobs(notice: bytes) -> Iterator[tuple[int, int, int, int, bytes]]:
-    """Yield the tag, serial number, node id, deliveries and data of each job in a JOBS notice."""
+class DeliveredJob(NamedTuple):
+    """A job in a JOBS notice."""
+
+    tag: int
+    """Names this delivery in SETTLE and LOST."""
+    serial: int
+    nodeid: int
+    """The sender's node, which identifies the job together with `serial`."""
+    deliveries: int
+    data: bytes
+
+
+_make: Final = tuple.__new__
+"""Builds a `DeliveredJob` without its slow constructor, because a worker does that for every job."""
+
+
+def unpack_jobs(notice: bytes) -> Iterator[DeliveredJob]:
+    """Yield the jobs in a JOBS notice."""
     at = WORK_NOTICE.size
     while at < len(notice):
         tag, ident, deliveries, size = JOB.unpack_from(notice, at)
         serial, nodeid = _IDENT.unpack(ident)
         at += JOB.size + size
-        yield tag, serial, nodeid, deliveries, notice[at - size : at]
+        yield _make(DeliveredJob, (tag, serial, nodeid, deliveries, notice[at - size : at]))

@@ -46,7 +46,7 @@ class Looper(Client):
     def event(self, event):
         kind, _, error, _, number = work.WORK_NOTICE.struct.unpack_from(event)
         if kind == WorkNotice.JOBS:
-            tags = [job[0] for job in work.unpack_jobs(event)]
+            tags = [job.tag for job in work.unpack_jobs(event)]
             self._call(WorkRequest.SETTLE, WorkOutcome.DONE, work.pack_tags(tags))
         elif error == CsError.TRY_AGAIN and self._last is WorkRequest.OPEN:  # the holds are not agreed yet
             self.node.later(0.01, lambda: self.send(self._open))

@@ -99,7 +99,7 @@ class Worker(FakeClient):
     def jobs(self):
         """Return the tag, data and deliveries of the jobs received since the last request."""
         found = (job for notice in self.notices(WorkNotice.JOBS) for job in work.unpack_jobs(notice))
-        return [(tag, data, deliveries) for tag, _, _, deliveries, data in found]
+        return [(job.tag, job.data, job.deliveries) for job in found]
 
     def take(self):
         self.ask(WorkRequest.WANT)

@@ -168,9 +168,10 @@ class JobProgram(Caller):
 
     def _on_jobs(self, event: bytes) -> None:
         tags = []
-        for tag, serial, nodeid, deliveries, data in work.unpack_jobs(event):
-            self.record_event("job", tag, self.recorder.intern(data), (nodeid, serial), deliveries)
-            tags.append(tag)
+        for job in work.unpack_jobs(event):
+            ident = job.nodeid, job.serial
+            self.record_event("job", job.tag, self.recorder.intern(job.data), ident, job.deliveries)
+            tags.append(job.tag)
         if self._takes[0][1] == "loop":
             call = next(self._job_calls)
             self._on_result[call] = self._on_loop_acked
