@@ -19,12 +19,16 @@ def check(history: History) -> None:
     using = programs(history, "ckpt")
     if history.corrupted or not using:
         return
-    unlinked = {call.about[0] for p in using for call in p.calls.values() if call.request == "ckpt.unlink"}
+    unlinked: set[str] = set()
     durations: dict[str, list[int]] = {}
     for program in using:
         for call in program.calls.values():
-            if call.request == "ckpt.retain":
-                durations.setdefault(call.about[1], []).append(call.about[2])
+            if call.request == "ckpt.unlink":
+                (checkpoint,) = call.about
+                unlinked.add(checkpoint)
+            elif call.request == "ckpt.retain":
+                _handle, checkpoint, nanoseconds = call.about
+                durations.setdefault(checkpoint, []).append(nanoseconds)
     for stay in sync_periods(history, "ckpt"):
         if stay.end is not None:
             _check(stay.begin, stay.end, unlinked, durations)
