@@ -46,7 +46,9 @@ class _Request(NamedTuple):
 class SerialActions:
     """A wrapper around `Programs` that delays an agent's action until the previous one has finished."""
 
-    def __init__(self, programs: Programs, dispatch: Callable[[Any], None]) -> None:
+    def __init__(
+        self, programs: Programs, dispatch: Callable[[Any], None], *, on_changed: Callable[[str], None]
+    ) -> None:
         self._programs = programs
         self._dispatch = dispatch
         self._queues: dict[str, deque[_Request]] = {}
@@ -55,7 +57,7 @@ class SerialActions:
         """Maps the number of each request that the guard is executing to the queue that the request heads."""
         self.on_action: Callable[[str], None] = lambda resource: None
         """Gets the component's name before an agent's action is sent or queued."""
-        self.on_changed: Callable[[str], None] = lambda resource: None
+        self._on_changed = on_changed
         """Gets the component's name after an action that may have changed a running resource."""
 
     def is_acting(self, resource: str) -> bool:
@@ -108,7 +110,7 @@ class SerialActions:
                 self._send_first(queue)
         self._dispatch(event)
         if finished is not None and finished.action in _CHANGING:
-            self.on_changed(finished.resource)
+            self._on_changed(finished.resource)
         for one in skipped:
             self._dispatch(Ran(one.number, ocf.NOT_RUNNING, False, ""))
 

@@ -11,7 +11,7 @@ Invariant: a step never starts while its containers are being stopped, because C
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain
@@ -21,9 +21,9 @@ from aisexec.config.types.cluster import ALL
 from aisexec.config.types.container_claims import RESTARTING_UNITS
 from aisexec.services.base.programs import Command, Ran, describe_failure
 from aisexec.services.failover.amf.drivers.environment import Host, Mode
-from aisexec.services.failover.amf.runner.inventory import Record, State
+from aisexec.services.failover.amf.runner.inventory import Inventory, Record, State
 from aisexec.services.failover.amf.runner.prober import PROBE_TIMEOUT, Prober
-from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.totem.types import LOG_ERR, LOG_WARNING
 from aisexec_ipc.status.advice import abbreviate
@@ -62,12 +62,18 @@ class ContainerWatch:
     """Polls the engines' units while a container's unit should be inactive on this node."""
 
     def __init__(
-        self, host: Host, prober: Prober, neighbours: Neighbours, wake: Callable[[Iterable[int]], None]
+        self,
+        host: Host,
+        prober: Prober,
+        inventory: Inventory,
+        units: Mapping[int, LocalUnit],
+        wake: Callable[[Iterable[int]], None],
     ) -> None:
         """`wake` gets the units whose wait or trouble may have changed."""
         self._host = host
         self._prober = prober
-        self._neighbours = neighbours
+        self._inventory = inventory
+        self._units = units
         self._wake = wake
         self._searches: dict[str, _Search] = {}
         """By the name of the systemd unit, which outlasts a reload."""
@@ -85,7 +91,7 @@ class ContainerWatch:
 
     def _is_idle(self, record: Record) -> bool:
         is_stopped = record.state in (State.STOPPED, State.UNCHECKED)
-        return is_stopped and not self._neighbours.inventory.holders(record.key)
+        return is_stopped and not self._inventory.holders(record.key)
 
     def _search(self, record: Record) -> _Search:
         return self._searches.setdefault(record.component.systemd_unit, _Search())
@@ -114,7 +120,7 @@ class ContainerWatch:
 
     def _on_timer(self, timer: object) -> None:
         self._timer = self._host.dispatcher.call_later(self._on_timer, POLL_INTERVAL)
-        if self._host.has_guard_report and any(self._steps(self._neighbours.units.values())):
+        if self._host.has_guard_report and any(self._steps(self._units.values())):
             self._poll()
 
     def _poll(self) -> None:
@@ -125,7 +131,7 @@ class ContainerWatch:
     def _on_engines(self, result: Ran) -> None:
         self._is_polling = False
         if not _has_failed(result):
-            for unit, record in self._steps(self._neighbours.units.values()):
+            for unit, record in self._steps(self._units.values()):
                 self._attempt(unit, record, result.output)
         for name, search in self._searches.items():
             if search.is_awaited and not search.is_running:
@@ -154,7 +160,7 @@ class ContainerWatch:
 
     def _on_found(self, record: Record, engines: str, name: str, result: Ran) -> None:
         search = self._searches[name]
-        steps = self._steps(self._neighbours.units.values())
+        steps = self._steps(self._units.values())
         unit = next((unit for unit, other in steps if other is record), None)
         if unit is None or record.component.systemd_unit != name:  # it has started, or has been edited
             self._finish(name, "")
@@ -190,7 +196,7 @@ class ContainerWatch:
         troubles.pop(name, None)
         if trouble:
             troubles[name] = trouble
-        units = (unit.config for unit in self._neighbours.units.values())
+        units = (unit.config for unit in self._units.values())
         self._wake([unit.number for unit in units if name in (step.systemd_unit for step in unit.components)])
 
     def _is_in_maintenance(self, unit: LocalUnit) -> bool:

@@ -16,7 +16,7 @@ process is killed. Two file systems count as the same if their UUIDs are equal, 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
@@ -33,10 +33,11 @@ from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Host, Mode
 from aisexec.services.failover.amf.limits import LOOKUP_INTERVAL, PROBE_INTERVAL
 from aisexec.services.failover.amf.names import service_label, service_of
+from aisexec.services.failover.amf.runner.inventory import Inventory
 from aisexec.services.failover.amf.runner.lookups import mounts_of_disks, mounts_of_running_steps
 from aisexec.services.failover.amf.runner.mount_watch import RECHECK_INTERVAL
 from aisexec.services.failover.amf.runner.prober import Prober
-from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
 QUESTIONS_MAX: Final = 50
@@ -132,11 +133,14 @@ def _mount_step(user: DiskUser, disk: FoundDisk, directory: str) -> Component:
 class UnmanagedDisks:
     """Has the inspector name the disks, and follows their mounts."""
 
-    def __init__(self, host: Host, prober: Prober, neighbours: Neighbours) -> None:
+    def __init__(
+        self, host: Host, prober: Prober, inventory: Inventory, units: Mapping[int, LocalUnit]
+    ) -> None:
         self._host = host
         self._machine = host.context.machine
         self._prober = prober
-        self._neighbours = neighbours
+        self._inventory = inventory
+        self._units = units
         self.may_be_shared: Callable[[DiskUser, FoundDisk], bool] = lambda user, disk: True
         """Returns False if all other nodes of the service are known to have other file systems."""
         self._candidates: dict[tuple[str, str], DiskUser] = {}
@@ -160,7 +164,7 @@ class UnmanagedDisks:
         if not self._machine.disk_inspector:
             return
         earlier = self._candidates
-        units = self._neighbours.units.values()
+        units = self._units.values()
         self._candidates = {_key_of(user.step): user for unit in units for user in self._candidates_in(unit)}
         for key, user in earlier.items():
             if key in self._candidates:
@@ -374,7 +378,7 @@ class UnmanagedDisks:
         """Remove one mount of the disk. As for a `mount` step, a stop also removes its bind mounts."""
         state = self._disks[disk.device]
         try:
-            of_steps = mounts_of_running_steps(self._machine, self._neighbours.inventory, state.mounts)
+            of_steps = mounts_of_running_steps(self._machine, self._inventory, state.mounts)
         except OSError:
             of_steps = set(state.mounts)
         mounts = [entry for entry in state.mounts if entry not in of_steps]

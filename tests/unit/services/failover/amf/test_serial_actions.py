@@ -12,7 +12,7 @@ from aisexec.services.failover.amf.limits import AGENT_ACTIONS_MAX
 class Bench:
     def __init__(self) -> None:
         self.guard, self.events = Mock(), []
-        self.actions = SerialActions(self.guard, self.events.append)
+        self.actions = SerialActions(self.guard, self.events.append, on_changed=Mock())
 
     def act(self, number, action, component="db"):
         env = {"SA_AMF_COMPONENT_NAME": component, "OCF_RESKEY_CRM_meta_name": action}
