@@ -471,7 +471,8 @@ class Guard:
         may_continue = self._outlives and self.mode is Mode.SERVING and context.now < context.lease
         waiting = requests.clear() if may_continue else []
         for request in waiting:
-            if not isinstance(request, Run | Watch | WatchUnit | WatchLink) and not needs_lease(request):
+            is_command_or_watch = isinstance(request, Run | Watch | WatchUnit | WatchLink)
+            if not is_command_or_watch and not needs_lease(request):
                 requests.execute(request)
         self._stops.forget_requests()
         for resource in context.resources.values():

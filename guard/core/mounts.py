@@ -419,14 +419,18 @@ class FileSystem(Resource):
         if self.state is not RELEASING or not self.device:
             return
         entry = self._find(context, event.table)
+        # A disk is not free yet when its mount has gone: a copy in a sandboxed unit can keep writing.
         if entry is None and not self.is_disk:
             self._forget(context)
             return
         if entry is not None:
-            self.is_lost = False
+            self.is_lost = False  # the step's mount is there, so the device has not been free
         is_late = context.now >= self.evict_at
         is_last = self.is_disk and self._sibling(context, self.device) is None
+        # If the agents of two services mount one device, as for btrfs subvolumes, the first stop must not
+        # kill the processes of the other service.
         may_disturb = is_last and self.is_own and not self.is_lost and not self._serves_another_step(context)
+        # An idle mount inside the step, such as a tmpfs, would fail the stop and get a healthy node fenced.
         may_clear = may_disturb if is_last else self._shares_own_disk(context)
         must_clear = may_clear and self.has_other_mounts(event.table)
         self.helpers += 1
@@ -456,6 +460,7 @@ class FileSystem(Resource):
         assert self.helpers >= 0
         entry = self._find(context, event.table)
         if entry is None and self.is_disk and (sibling := self._sibling(context, self.device)) is not None:
+            # Another step still holds the disk. The last step to stop looks for the users of all subvolumes.
             sibling.subvolumes = sorted({*sibling.subvolumes, *self.subvolumes, event.subvolume} - {""})
             # Only the helper that has detached a subvolume knows it, and a slower one may answer first.
             is_subvolume = self.node and self.device != self.node_number

@@ -218,8 +218,11 @@ class Unit(Resource):
             self.give_up_at = max(self.give_up_at, context.now + STUCK_TIMEOUT)
 
     def _continue(self, context: Context, event: Timeout | None = None) -> None:
+        # In maintenance, the guard can outlive systemd at a shutdown. It then only empties the cgroups.
         self.is_inactive |= context.has_systemd_exited
         is_starting = is_changing(context, self.component)  # systemd may not know of that start yet
+        # A kill would end ExecStop but not the container, and the unit would then count as stopped. So a unit
+        # with a container is killed only when the guard stops everything.
         may_kill = self.was_populated and (self.is_urgent or not self.has_container)
         if context.now >= self.give_up_at and may_kill and not self._is_killed:
             # Other nodes now take over, so the guard stops waiting for systemd and kills the processes.
@@ -234,6 +237,7 @@ class Unit(Resource):
         elif self.state is RELEASING and not self.command and context.now >= self.ask_at and not is_starting:
             self._show(context, self.give_up_at - context.now)
         # In a planned stop of hundreds of units, frequent kills would take the CPU from systemd.
+        # Stuck units are polled less too, because hundreds of them would keep systemd from recovering.
         left = inf if self.state is STUCK else self.give_up_at - context.now
         delay = min(RETRY_DELAY, left) if self.command and not self.is_urgent else 0.0
         context.set_deadline(self, context.now + max(delay, KILL_INTERVAL))
