@@ -86,12 +86,15 @@ class Reporter:
         self._choices = [self._choice(side) for side in choices]
         lost = _listed(agreement.lost) if awaited and not choices else ""
         loaders = self._awaited_loaders(agreement)
-        self._kept = self._kept_state(agreement) if awaited or loaders else KeptState()
-        self._publish(KEPT_KEY, json.dumps(self._kept._asdict()) if awaited or loaders else "")
+        waits_for_nodes = bool(awaited or loaders)
+        self._kept = self._kept_state(agreement) if waits_for_nodes else KeptState()
+        self._publish(KEPT_KEY, json.dumps(self._kept._asdict()) if waits_for_nodes else "")
         self._publish(LOST_KEY, lost)
         self._publish(AWAITED_KEY, awaited)
+        # If only members that have lost their copy are awaited, the advice must not be to bring nodes back.
         may_return = "" if awaited == lost else awaited
-        self.wait = OTHERS if choices else may_return, lost
+        absent = OTHERS if choices else may_return
+        self.wait = absent, lost
         if awaited or choices:
             reason, advice = self.describe_wait(*self.wait)
             warning = f"{reason} {advice.text}"

@@ -131,6 +131,7 @@ def decide(
 
     may_resume = bool(sources) and not may_lack_changes and knows_newest_view
     if not may_resume and all(view.is_first for view in views):
+        # A first view commits nothing, so the nodes that have only recorded one have no state to lose.
         return _first_view(replicas, present, voter_sets)
     return Decision(sources, NO_NODES if may_resume else missing, may_resume)
 
