@@ -341,6 +341,7 @@ class Commands:
         if target is None or node is None or node.entity is not Entity.NODE:
             return Verdict(CsError.NOT_EXIST, f"there is no {name if target is None else destination}")
         if self._ledger.has_provider and not self._context.quorate:
+            # After a merge, such a command could undo those that were given with quorum.
             return Verdict(CsError.BAD_OPERATION, NO_QUORUM)
         is_for_nodes = target.entity in (Entity.CLUSTER, Entity.NODE)  # a service keeps its lease
         needs_lease = is_for_nodes and self._ledger.decision.may_be_replaced(Use.SERVICES)
@@ -356,10 +357,14 @@ class Commands:
         command = AdminCommand(operation, target, node.number)
         verdict = validate_request(table, command)
         if verdict.error == CsError.OK and (danger := self.pending.fencing_risk(command)):
+            # With `two_node`, both nodes keep quorum when the cable is cut. The peer would not learn of the
+            # maintenance, and would fence this node.
             return Verdict(CsError.BAD_OPERATION, danger)
         if verdict.error == CsError.OK:
             self.pending.submit(client.id, command, verdict)
         elif self._may_lack_stored_settings() and confirms_setting(table, command):
+            # The command seems to change nothing, as `maintenance off` in a partition that has missed the
+            # `on`, or `service start` just after a boot. Unless it is sent, the stored setting wins later.
             self.pending.submit(client.id, command, verdict)
             return Verdict(CsError.OK)
         return verdict

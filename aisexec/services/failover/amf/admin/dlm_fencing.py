@@ -118,6 +118,7 @@ class DlmFencing:
             return "quorum"
         is_idle = peer.idle_at >= failed_at - NOTICE_DELAY_MAX or nodeid in self._takeover.idle
         if is_idle and (is_member or ledger.decision.has_left(nodeid, Use.SERVICES)):
+            # A node that runs nothing holds no DLM locks, so a fence is needless.
             advice = Advice.of(
                 aisctl("node", "fence", name, risky=True, purpose="if it is not going to")
             ).clause
@@ -130,7 +131,9 @@ class DlmFencing:
         fences.boot_wait.end(nodeid)
         powers_off = fences.fencing.config.always_powers_off(nodeid)
         absence = ledger.decision.absences.get(nodeid)
+        # A fence that has only cut the node off from storage is no proof for DLM, and no other will come.
         has_cut_no_power = not powers_off and absence is not None and absence.wait.is_cut_off
+        # The ledger may delay its fence in case the node returns, but DLM cannot readmit a node with locks.
         is_due = nodeid in ledger.decision.awaited(Use.ALL) and not (powers_off and fences.grace(nodeid))
         is_handled = fences.absent.get(nodeid).has_pending_proof or nodeid in fences.failed_stops.members
         if (is_due and not has_cut_no_power) or is_handled:

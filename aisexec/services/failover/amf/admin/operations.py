@@ -158,13 +158,15 @@ def _validate_swap(table: Table, command: AdminCommand) -> Verdict:
         return Verdict(CsError.INVALID_PARAM, "only services can be moved")
     source, destination = units_to_swap(table, command)
     group = table.cluster.groups[table.cluster.instances[command.target.number].group]
-    if (source is None or destination != source) and (reason := tie_to_leader(table, group)):
+    runs_there = source is not None and destination == source
+    # A program such as Patroni elects its own leader, so the refusal names that program's command.
+    if not runs_there and (reason := tie_to_leader(table, group)):
         return Verdict(CsError.BAD_OPERATION, reason)
     if source is None:
         return Verdict(CsError.BAD_OPERATION, "it is not active on any node")
     if destination is None:
         return Verdict(CsError.BAD_OPERATION, "no other node can run it")
-    if destination == source:
+    if runs_there:
         return Verdict(NO_OP, "it already runs there")
     units = table.cluster.units
     pending = [

@@ -47,17 +47,22 @@ def status_rows(
         state = table.nodes[node.nodeid]
         is_present = node.nodeid in table.present
         # Tools and scripts match the text of these notes, so it must not change.
-        note = state.fault or ("maintenance" if node.nodeid in table.maintenance else "")
+        if is_present:
+            note = state.fault or ("maintenance" if node.nodeid in table.maintenance else "")
+        else:
+            note = "other amf.conf" if node.nodeid in table.mismatched else "not there"
         yield Row(
             Entity.NODE, node.name, node.name,
-            note=note if is_present else "other amf.conf" if node.nodeid in table.mismatched else "not there",
+            note=note,
             nodeid=node.nodeid,
             admin=table.admin_state(Entity.NODE, node.nodeid),
             operational=Operational.ENABLED if is_present and not state.fault else Operational.DISABLED,
         )  # fmt: skip
     for instance in cluster.instances:
         group = cluster.groups[instance.group]
-        note = "maintenance" if group.number in table.maintained else "" if group.enabled else "disabled"
+        note = "" if group.enabled else "disabled"
+        if group.number in table.maintained:
+            note = "maintenance"
         yield Row(
             Entity.INSTANCE, instance.name, instance.label, group.name, note,
             admin=table.admin_state(Entity.INSTANCE, instance.number) if group.enabled else Admin.LOCKED,
@@ -65,11 +70,13 @@ def status_rows(
         for number, assignment in table.assignments[instance.number].items():
             unit = cluster.units[number]
             trouble = table.troubles.get(number)
-            has_failed, is_unknown = (trouble.has_failed, trouble.is_unknown) if trouble else (False, False)
+            has_failed = trouble is not None and trouble.has_failed
+            is_unknown = trouble is not None and trouble.is_unknown
             is_doubted = assignment.done and (has_failed or is_unknown)
             presence = Presence.UNINSTANTIATED if is_doubted and has_failed else 0
             is_active = assignment.role is ACTIVE and assignment.done
             if is_active and (has_failed or not is_doubted) and is_demoted(table, unit):
+                # Redis's agent would wait for a demoted primary, so `crm_mon` has to be able to omit it.
                 presence = Presence.RESTARTING
             yield Row(
                 Entity.ASSIGNMENT, instance.name, instance.label, unit.name, _note(table, unit, assignment),

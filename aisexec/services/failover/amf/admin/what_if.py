@@ -59,6 +59,7 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
         }
         if manual := view.named(nodeid for nodeid in later if later[nodeid] is Release.OPERATOR):
             note += f"; afterwards nobody until {manual} returns or is confirmed off"
+        # If the nodes shut down instead of failing, the services stop as planned before quorum is lost.
         is_planned = health.would_stop_services(lost)
         for row, source, _ in moves:
             stops = is_planned and not table.is_in_maintenance(source.nodeid)
@@ -93,12 +94,15 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
         elif target.nodeid in view.unadmitted:
             yield row._replace(note=f"nobody: {target.label} has not yet been added")
         elif needs_election and view.is_leader_key_blocked:
+            # A program such as Patroni elects its leader in the key-value store, whose reserve is used up.
             yield row._replace(note=f"nobody: {NO_ROOM_TO_ELECT}")
         elif doubt := _doubt(table, target, doubted):
             yield row._replace(note=doubt)
         elif wait := next(filter(None, waits_for_data), ""):
+            # MariaDB's failover waits, for example for a current replica that has restarted.
             yield row._replace(note=f"nobody: {wait}")
         elif disks := next(filter(None, awaited_disks), None):
+            # With one of three state disks full and the primary lost, too few disks can store the promotion.
             yield row._replace(note=f"nobody: the state directory on {view.named(disks)} is not writable")
         elif release is Release.OPERATOR:
             note = f"nobody until {takeover.ledger.fences.name_of(nodeid)} is confirmed off"
@@ -107,7 +111,7 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
             yield row._replace(note=f"{note}; then {target.label}", presence=release)
         else:
             if needs_election:
-                row = row._replace(role=HaState.STANDBY)
+                row = row._replace(role=HaState.STANDBY)  # tells the tools to add "+ election" to the time
             after = round(1000 * seconds[source.group])
             yield row._replace(note=target.label, nodeid=target.nodeid, presence=release, after=after)
 

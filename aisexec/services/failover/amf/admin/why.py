@@ -80,6 +80,7 @@ def _why_instance(table: Table, instance: Instance, now: int) -> Iterator[str]:
     active = [table.cluster.units[number] for number in table.actives(instance.number)]
     if all(map(is_absent, active)):
         is_retained = table.retained is None or instance.number in table.retained
+        # Unless this holds, another partition may be running the service.
         sees_all = table.may_assign and is_retained and not any(map(is_absent, possibly_active))
         yield f"{instance.label} is not active on any node{'' if sees_all else ' of this partition'}."
         for other in table.missing_dependencies(group):
@@ -146,10 +147,12 @@ def _describe_unit(table: Table, unit: Unit, now: int, instance: Instance | None
         text = words if roles[0].done else f"becoming {words}"
         if unit.nodeid and unit.nodeid not in table.present:
             return f"unknown, because {obstacles[0]}; it was {text} when last seen"
+        # The assignment says only what the unit once confirmed. Its node may report otherwise by now.
         trouble = table.troubles.get(unit.number)
         if roles[0].done and trouble is not None and (trouble.has_failed or trouble.is_unknown):
             text = "unknown" if trouble.is_unknown else f"should be {words}"
     elif not obstacles and start_failure(table, unit.number):
+        # After a failed move, the target has no obstacle, but it must not be said to be able to take over.
         text = "has failed"
     else:
         text = "; ".join(obstacles) or "could take over"

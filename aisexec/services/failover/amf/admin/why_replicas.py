@@ -51,6 +51,7 @@ def why_not_promoted(table: Table, group: Group) -> Iterator[str]:
     elif any(unit.nodeid in record.current and table.is_in_service(unit) for unit in units):
         is_due = table.may_assign and table.phase is Phase.WORKING and not table.has_primary(group)
         if is_due and not table.chooses_primary(group):  # the service's health explains an election
+            # A node with a full or hung state disk is not chosen, whatever its agent offers.
             unable = {unit.nodeid for unit in units if table.lacks_disk_for_promotion(unit)}
             if current := _names(table, record.current & table.present - unable):
                 yield f"The agent has not yet offered {current} for promotion."

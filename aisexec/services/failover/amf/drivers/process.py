@@ -304,6 +304,7 @@ class ProcessDriver:
             if not self._env.awaits_check(component):
                 return ""
             if (current := self.effective(component)) != checked:
+                # An operator has corrected the check, which must not be ignored until the start timeout.
                 checked, passes = current, 0
             assert checked.check is not None, "an awaited check exists"
             problem = yield from self.check_now(component)
@@ -313,8 +314,10 @@ class ProcessDriver:
             passes = 0 if problem else passes + 1
             end = ""
             if problem and component.systemd_unit and context.now >= look_at:
+                # A unit that has ended fails its start at once, instead of using up the start timeout.
                 end = yield from find_end(self._env, component)
                 look_at = context.now + END_POLL_INTERVAL
+            # An operator may use maintenance to protect a database in a long recovery.
             is_spared = self._env.is_in_maintenance and self._env.host.mode is not Mode.STOP
             if is_spared is not is_kept and not component.aware:
                 is_kept = is_spared

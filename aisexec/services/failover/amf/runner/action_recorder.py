@@ -252,6 +252,7 @@ class ActionRecorder:
         name = action.component.name
         has_failed = self._has_failed(action, result)
         if action.name == FIRST_CHECK and has_failed:
+            # A start repeats its check until it passes. The last failure is recorded only if it never does.
             action.last_result = result
             return
         if action.name == FIRST_CHECK:
@@ -265,7 +266,8 @@ class ActionRecorder:
                 self._abnormal[name, action.name] = outcome
             # A check that only reports can fail for hours, which would push all else out of the history.
             only_reports = unit.env.with_current_check(action.component).check_only_reports
-            is_news = outcome != before or (has_failed and action.name == CHECK and not only_reports)
+            counts_as_failure = has_failed and action.name == CHECK and not only_reports
+            is_news = outcome != before or counts_as_failure
             is_news |= self._is_slow(action) and action.unit.starting is not None
         else:
             is_routine = action.is_routine or action.name in _ROUTINE
@@ -273,8 +275,10 @@ class ActionRecorder:
         if action.name == STOP and not has_failed and action.unit.is_stopping(action.component):
             self._stopped.add(name)
         if action.argv[:-1] == KILL_UNIT and (result.timed_out or not result.status):
+            # A stop that needed a kill succeeds, but the service may have lost data, so the history says so.
             self._record_kill(action, result.output, has_failed=has_failed)
         elif action.argv[:-1] == SHOW_STOP_RESULT:
+            # `systemctl stop` hides a kill by systemd, so the driver asks for the result of a slow stop.
             if result.output.strip() == "timeout":
                 self._record_kill(action, "the unit's TimeoutStopSec has run out", has_failed=False)
         elif is_news:

@@ -12,8 +12,10 @@ from aisexec.services.failover.amf.table.switchovers import is_in_switchover
 def update_switchover(unit: LocalUnit) -> None:
     """Compare the switchover with the replica. The runner calls this before each task."""
     replica = unit.replica
-    if replica is None or unit.records.is_removed or unit.to_readopt or not unit.env.host.has_guard_report:
+    if replica is None or unit.records.is_removed:
         return
+    if unit.to_readopt or not unit.env.host.has_guard_report:
+        return  # a restarted daemon does not know yet what runs, and in which role
     switchover = unit.switchover
     is_running = replica.name in unit.running and replica.name not in unit.inherited
     if unit.env.faults or unit.failure:
@@ -24,7 +26,8 @@ def update_switchover(unit: LocalUnit) -> None:
     elif switchover.was_primary and (unit.mode is Mode.RUN or not is_running):
         switchover.was_primary = False
         # A failed demotion has stopped the replica, and one that restarts in place keeps its assignment.
-        if is_running and not unit.is_assigned_active and unit.env.host.table.guards_replicas(unit.group):
+        has_handed_over = is_running and not unit.is_assigned_active
+        if has_handed_over and unit.env.host.table.guards_replicas(unit.group):
             switchover.on_demoted()
     if unit.is_assigned_active and is_switching_over(unit):
         switchover.join()
@@ -33,6 +36,7 @@ def update_switchover(unit: LocalUnit) -> None:
         if is_withdrawn or not is_running:
             switchover.on_possible_success()  # the restarted daemon will not learn the result
     elif is_withdrawn or (switchover.attempt is Attempt.ANNOUNCED and not is_running):
+        # The promote action has failed or has not begun. A further attempt starts with its notification.
         switchover.advance(Attempt.NONE)
 
 

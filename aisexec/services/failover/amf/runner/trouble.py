@@ -30,6 +30,7 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         cause = "" if host.guard_stop_failure is None else ", because a stop has failed"
         return TroubleReport(number, NO_REPORT + cause, is_unknown=True)
     if unit.stop_obstacle and unit.subject is not None:
+        # The guard retries the unmount of a busy file system until the stop timeout, and names its users.
         reason = f"{short_name(unit.subject.name)} is still busy: {unit.stop_obstacle}"
         has_failed = bool(failure_of(unit) or _served(unit))
         return TroubleReport(number, reason, has_failed, cause=TroubleCause.STOP_HELD_UP)
@@ -41,25 +42,32 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         # The stop has failed in another partition, whose table a merge has replaced.
         return TroubleReport(number, unit.stop_failure, has_failed=True)
     if _is_held_by_failed_stop(unit) and not unit.stop_failure:
+        # Another unit's stop has failed. The status would otherwise say for ever that a step is stopping.
         return TroubleReport(number, _HELD, has_failed=True, cause=TroubleCause.HELD_BY_FAILED_STOP)
     if unit.env.slow_stop is not None and not failure_of(unit):
         reason = _describe_slow_stop(*unit.env.slow_stop)
         return TroubleReport(number, reason, has_failed=bool(_served(unit)), cause=TroubleCause.SLOW_STOP)
-    reason = failure_of(unit) or (interruption_of(unit) if _served(unit) else "")
-    is_held = reason and not failure_of(unit) and _is_held_by_failed_stop(unit)
+    failure = failure_of(unit)
+    reason = failure or (interruption_of(unit) if _served(unit) else "")
+    is_held = reason and not failure and _is_held_by_failed_stop(unit)
     failure_cause = TroubleCause.HELD_BY_FAILED_STOP if is_held else TroubleCause.OTHER
-    if unit.is_left_to_owner:  # a recorded fault may be the owner's restart
+    if unit.is_left_to_owner:
+        # A service that has ended during its maintenance must not be listed as active. Its state is only
+        # unknown, because a recorded fault may be the owner's restart.
         if unit.checks.is_promoted_by_hand:
             reason = "its replica has been promoted outside cluster control"
             return TroubleReport(number, reason, is_unknown=True, cause=TroubleCause.PROMOTED_BY_HAND)
         return TroubleReport(number, reason, is_unknown=bool(reason), cause=failure_cause)
     if reason:
-        if unit.mode is Mode.RUN and not (is_held or failure_of(unit) or unit.is_recovering):
+        if unit.mode is Mode.RUN and not (is_held or failure or unit.is_recovering):
+            # Nothing has failed, as just after an apply, so the status calls the service starting or moving.
             failure_cause = TroubleCause.NO_FAULT
         return TroubleReport(number, reason, has_failed=True, cause=failure_cause)
     if host.unfencing_problem and not unit.running:  # a takeover would fail
         return TroubleReport(number, f"the node is not unfenced: {host.unfencing_problem}", has_failed=True)
     if is_change_due(unit):
+        # No step may have stopped yet. A script that waits for health after an edit would otherwise continue
+        # before the restart.
         return TroubleReport(number, "it is applying a change of amf.conf", cause=TroubleCause.CHANGE_DUE)
     if unit.may_not_follow and unit.running:
         reason = "its replica may not follow the primary: the agent's notify action has not finished"

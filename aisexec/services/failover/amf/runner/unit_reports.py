@@ -172,6 +172,7 @@ class UnitReporter:
             report = report._replace(reason=reason)
         loop_left = self._unit.escalation.loop.seconds_left(host.context.now)
         if loop_left and (self._loop_end is None or not self._loop_end.pending):
+            # The trouble of a unit that has failed repeatedly ends by time alone, without an event.
             self._loop_end = host.context.call_later(loop_left + TROUBLE_DELAY, self.report_trouble)
         if not reason:
             self._has_trouble_lasted = False
@@ -184,6 +185,8 @@ class UnitReporter:
             is_current = has_same_flags and reason == known.reason and report.cause is known.cause
         if is_current or not config.nodeid:
             return None
+        # Most recoveries are quick, so a new trouble waits. A restart for an edit does not, because a script
+        # may be waiting for health after that edit.
         if known or loop_left or self._has_trouble_lasted or is_change_due(self._unit):
             return report
         if self._trouble_delay is None or not self._trouble_delay.pending:

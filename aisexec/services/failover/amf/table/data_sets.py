@@ -191,6 +191,7 @@ def _continued(
     def by_name(old: DataSet, data: DataSet) -> bool:
         if old.agent and data.service in undescribed:
             return False
+        # The name proves nothing if another record describes this data, or has done so.
         others = (other for other in stored.values() if other is not old)
         candidates = (other for other in others if old.agent or not other.is_retired)
         return old.has_name_of(data) and not any(other.was_same(data) for other in candidates)
@@ -205,7 +206,8 @@ def _continued(
         fits = {number: fitting(rule, data) for number, data in wanted.items() if number not in found}
         claims = Counter(chain.from_iterable(fits.values()))
         for number, names in fits.items():
-            if len(names) == 1 == claims[names[0]]:
+            is_unique_both_ways = len(names) == 1 and claims[names[0]] == 1
+            if is_unique_both_ways:
                 found[number] = names[0]
                 del free[names[0]]
     return found

@@ -130,6 +130,7 @@ class _Electorate:
         if not self._current:
             return _wait(Cause.NO_CURRENT, ())
         if self._record.forced:
+            # An operator has accepted the loss of data, so the positions are not compared.
             forced = {unit.number: 0 for unit in self._current if self._is_usable(unit)}
             return Election(forced) if forced else _wait(Cause.STARTING, self._current)
         if wait := self._awaited():
@@ -144,11 +145,14 @@ class _Electorate:
             return _wait(Cause.DIVERGED, self._compared)
         stale = (unit for unit in self._units if unit not in self._current)
         if ahead := [unit for unit in stale if self._is_ahead(unit, best)]:
+            # A stale replica may have the only copy of an acknowledged write. A current replica that is still
+            # starting may turn out to have it too.
             returning = [unit for unit in self._current if self._is_starting(unit)]
             return _wait(Cause.STARTING, returning) if returning else _wait(Cause.STALE_AHEAD, ahead)
         if usable := [unit for unit in best if self._is_usable(unit)]:
             return Election(_ranks({unit.number: self._merit(unit, usable) for unit in usable}))
-        return _wait(Cause.STARTING if any(map(self._is_coming, best)) else Cause.UNUSABLE, best)
+        is_coming = any(map(self._is_coming, best))
+        return _wait(Cause.STARTING if is_coming else Cause.UNUSABLE, best)
 
     # Whose position is needed.
 
@@ -378,6 +382,8 @@ def by_last_primary(table: Table, group: Group, choice: Choice) -> Choice:
     if will_start or is_joining(table, last.nodeid):
         return choice._replace(scores={})
     if last.number in scores and is_redis(last) and uses_positions(table, group):
+        # A Redis replica can have the higher score although it lacks the last writes. Unless its answer
+        # shows otherwise, it only ties with the last primary.
         others = [table.cluster.units[one] for one, score in scores.items() if score > scores[last.number]]
         if not all(has_reported_final(table, other) for other in others):
             return choice._replace(scores={})

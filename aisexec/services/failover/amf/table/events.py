@@ -119,12 +119,16 @@ def _on_ring_message(table: Table, ring: Ring, sender: int, message: _RingMessag
         case NodeLeaving():
             updates.release_node(table, sender, time, "node left", has_failed=False)
         case NodeRunning() if message.is_stuck:
+            # A node with a failed stop cannot report that it is idle. It names the units that remain, so
+            # that the other services need not wait for it.
             updates.set_node_stuck(table, sender, message.units, time)
         case NodeRunning():
             updates.adopt_running(table, sender, message.units, time, retains=not ring.all_report)
         case NodeStopping():
             updates.set_node_stopping(table, sender)
         case ShutdownAnnounced() if sender in table.present | table.mismatched:
+            # A node that only votes has no amf.conf, and so is mismatched. Its shutdown can still take quorum
+            # from a server that is saving its data.
             updates.announce_shutdown(table, sender, takes_quorum=message.takes_quorum)
         case ReleaseNode() if message.nodeid not in table.present:
             updates.release_node(table, message.nodeid, time, "node lost")

@@ -31,22 +31,36 @@ from aisexec_ipc.status.rolling import MOVE_ABANDONED
 
 def demoted_source(table: Table, group: Group) -> Unit | None:
     """Return the primary that a move has demoted, for as long as it could take the service back."""
-    if not uses_positions(table, group) or table.actives(instance := group.instances[0]):
-        return None
+    if not uses_positions(table, group):
+        return None  # nothing would show that the successor lacks writes
+    instance = group.instances[0]
+    if table.actives(instance):
+        return None  # the move has not begun, or has succeeded
     source = table.ties.units.get((group.number, table.replica_record(group).primary))
-    assignment = None if source is None else table.assignments[instance].get(source.number)
-    if source is None or assignment is None or assignment.may_be_active or assignment.role is NONE:
+    if source is None:
         return None
-    if source is planned_primary(table, table.plan, group) or source.nodeid not in table.present:
+    assignment = table.assignments[instance].get(source.number)
+    if assignment is None or assignment.role is NONE:
+        return None  # its replica has stopped, or is about to
+    if assignment.may_be_active:
+        return None  # the demotion has not ended
+    if source is planned_primary(table, table.plan, group):
+        return None  # the service returns to it anyway, as after a rollback
+    if source.nodeid not in table.present:
         return None
+    is_quiesced = assignment.role is QUIESCED
+    is_handed_over = is_quiesced or instance in table.handovers
     # In a new ring, the scheduler can run before the node has repeated its report.
-    is_unreported = assignment.role is QUIESCED and source.nodeid not in table.replica_reports
-    is_handed_over = assignment.role is QUIESCED or instance in table.handovers
+    is_unreported = is_quiesced and source.nodeid not in table.replica_reports
+    # Only the node's report shows that the demotion was clean. A crash since then may have cost data.
     if not (is_handed_over and (is_unreported or is_source(table, source))):
         return None
     if not wanted_instances(table, group) or table.missing_dependencies(group):
+        return None  # the service is stopping, not moving
+    if not _could_serve(table, source):
         return None
-    return source if _could_serve(table, source) and any(_successors(table, source)) else None
+    # Without a replica that was meant to take over, `node standby` stops the service and is not rolled back.
+    return source if any(_successors(table, source)) else None
 
 
 def _locks(table: Table, unit: Unit) -> list[EntityRef]:

@@ -99,6 +99,7 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
     for entry in entries:
         kind, unit, instance, detail, flags, number, since, text, *_ = entry
         match kind:
+            # The CLUSTER entries with flags precede the one without, which combines the stamps.
             case EntryKind.CLUSTER if flags == _FLOOR:
                 floor = since
             case EntryKind.CLUSTER if flags == _LEFTOVER:
