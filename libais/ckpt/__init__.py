@@ -1,4 +1,4 @@
-"""The checkpoint service: replicated state that survives program and node failures (SA Forum B.01.01).
+"""The checkpoint service: replicated state that survives program and node failures (SA Forum B.02.02).
 
     with ckpt.Handle(retry_for=60) as handle, handle.mapping("state") as state:
         state["position"] = b"42"
