@@ -2,7 +2,8 @@
 
 Its arguments are `find` or `stop`, the unit, and the other services' units that have containers. It prints
 the names of the containers that it has found, or why it has failed. It calls an engine only while that
-engine's unit is active, because a call would otherwise start the engine through its socket.
+engine's unit is active, because a call would otherwise start the engine through its socket. podman has no
+daemon, and is called once its unit has run. An earlier call could create a store below an unmounted disk.
 """
 
 from __future__ import annotations
@@ -23,6 +24,9 @@ from aisexec_ipc.structure import NamedTuple
 ENGINE_WAIT: Final = 20.0
 """The seconds for which an engine that is starting is awaited. It starts containers before it is active."""
 POLL_INTERVAL: Final = 0.25
+
+_STARTED_AT: Final = "InactiveExitTimestampMonotonic"
+"""It is 0 for a unit that has not started since the boot."""
 
 _LOCAL_ENGINE: Final = {"DOCKER_HOST": "unix:///var/run/docker.sock"}
 """This outranks root's current context, which may be another node's engine."""
@@ -53,7 +57,7 @@ def _show(properties: Sequence[str], *units: str) -> str:
 
 
 def _states(*units: str) -> list[Properties]:
-    return parse_properties(_show(("ActiveState", "Job"), *units))
+    return parse_properties(_show(("ActiveState", "Job", _STARTED_AT), *units))
 
 
 def _has_job(unit: Properties) -> bool:
@@ -64,8 +68,9 @@ def _may_ask(engine: str, deadline: float) -> bool:
     """Wait while an engine is starting, and return True if a call of its client starts nothing."""
     while any(map(_has_job, units := _states(*RESTARTING_UNITS[engine]))) and time.monotonic() < deadline:
         time.sleep(POLL_INTERVAL)
-    is_active = any(unit["ActiveState"] == "active" and not _has_job(unit) for unit in units)
-    return is_active or engine == "podman"  # podman needs no daemon
+    if engine == "podman":  # the containers outlive a unit that has failed to start one of them
+        return any(unit.get(_STARTED_AT, "0") != "0" for unit in units)
+    return any(unit["ActiveState"] == "active" and not _has_job(unit) for unit in units)
 
 
 def _is_inactive(unit: Properties) -> bool:

@@ -27,15 +27,20 @@ class Host:
 
     def __init__(self):
         self.units = {}
-        self.states = {"docker.service": "active"}
+        self.states = {"docker.service": "active", "podman-restart.service": "active"}
+        """The units that have started since the boot."""
         self.containers = {"web": {}, "web2": {}, "my-web": {}}
         self.calls = []
+
+    def show_state(self, unit):
+        state, started_at = self.states.get(unit, "inactive"), int(unit in self.states)
+        return f"ActiveState={state}\nJob=\nInactiveExitTimestampMonotonic={started_at}"
 
     def run(self, program, verb, *words, may_fail=False):
         if program == "systemctl" and "ExecStart" in words[0]:
             return self.units[words[2]]
         if program == "systemctl":
-            return "\n\n".join(f"ActiveState={self.states.get(unit, 'inactive')}\nJob=" for unit in words[2:])
+            return "\n\n".join(map(self.show_state, words[2:]))
         self.calls.append((verb, *words))
         if verb == "ps":
             return "\n".join(self.containers)
@@ -202,6 +207,15 @@ def test_containers_of_active_units_are_left_alone(host):
 def test_engine_that_is_not_active_is_not_called(host, state):
     host.states["docker.service"] = state
     assert (host.sweep(shown("/usr/bin/docker start web")), host.calls) == ([], [])
+
+
+@pytest.mark.parametrize("state", ["active", "failed", "inactive"])
+def test_podman_is_called_only_once_its_restart_policies_have_been_applied(host, state):
+    unit = shown("/usr/bin/podman start web")
+    del host.states["podman-restart.service"]
+    assert (host.sweep(unit), host.calls) == ([], [])
+    host.states["podman-restart.service"] = state
+    assert host.sweep(unit) == ["web"]
 
 
 @pytest.mark.parametrize("policy", ["always", "unless-stopped", "on-failure", "no"])
