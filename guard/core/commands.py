@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import ClassVar
 
+from aisexec_guard.core.effects import KeepAtShutdown
+from aisexec_guard.core.host_needs import needs_of_command
 from aisexec_guard.core.processes import describe_failure, run_tool
 from aisexec_guard.core.resource import (
     ABSENT,
@@ -47,6 +49,11 @@ class StopCommand(Resource):
             self.argv, self.env, self.is_last = wanted
             context.is_dirty = True
         self.state = HELD
+        self._keep_needs(context)
+
+    def _keep_needs(self, context: Context, event: object = None) -> None:
+        if needs := needs_of_command(self.env):
+            context.emit(KeepAtShutdown(self.component, needs))
 
     def _release(self, context: Context, event: Release) -> None:
         # The executive does not know the timeout of a component that amf.conf has lost or changed.
@@ -55,6 +62,7 @@ class StopCommand(Resource):
             timeout = self.declared_timeout
         self.state = RELEASING
         run_tool(context, self, self.argv, self.env, timeout)
+        self._keep_needs(context)  # a crashed guard may have recorded the command
 
     def _on_finished(self, context: Context, event: Finished) -> None:
         if event.status:
@@ -65,7 +73,7 @@ class StopCommand(Resource):
 
     TABLE: ClassVar[Table] = {
         ABSENT: {Acquire: _record},
-        HELD: {Acquire: _record, Release: _release, Upgraded: ignore},
+        HELD: {Acquire: _record, Release: _release, Upgraded: _keep_needs},
         RELEASING: {Finished: _on_finished, Release: ignore},  # a stop that has begun keeps its time
         STUCK: {Acquire: _record, Release: _release},
     }

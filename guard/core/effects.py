@@ -157,6 +157,14 @@ class SetStartTimeout(NamedTuple):
     seconds: float
 
 
+class KeepAtShutdown(NamedTuple):
+    """Make what a component's stop may need outlive the daemon. The component's start waits for that."""
+
+    component: str
+    needs: Sequence[str]
+    """Constants of host_needs.py."""
+
+
 class ResetDropIns(NamedTuple):
     """Remove the drop-ins of all components, including those of an earlier guard."""
 
@@ -279,5 +287,5 @@ Effect = (
     Send | Save | Reexecute | Spawn | AdoptLeftovers | Terminate | Kill | Freeze | Thaw | LookAtProcesses
     | KillCgroup | LookAtCgroup | SetDropIn | ResetDropIns | ProbeAddress | AssignAddress | WithdrawAddress
     | RenewAddresses | AnnounceAddresses | ResolveMount | LookAtMounts | ReleaseMount | AbortMount | Observe
-    | ReadDevice | WriteSystemLog | SetStartTimeout
+    | ReadDevice | WriteSystemLog | SetStartTimeout | KeepAtShutdown
 )  # fmt: skip

@@ -81,7 +81,7 @@ class ReexecuteFailed(NamedTuple):
 
 
 class Queued(NamedTuple):
-    """A command still waits for its turn, and systemd has just answered an earlier one."""
+    """A command waits for a reload of systemd, or for its turn after one that systemd has just answered."""
 
     resource: int
 

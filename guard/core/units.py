@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import ClassVar, Final
 
-from aisexec_guard.core.effects import KillCgroup, LookAtCgroup
+from aisexec_guard.core.effects import KeepAtShutdown, KillCgroup, LookAtCgroup
 from aisexec_guard.core.events import CgroupSeen
 from aisexec_guard.core.processes import STUCK_TIMEOUT, describe_failure, is_changing, run_tool
 from aisexec_guard.core.resource import (
@@ -167,6 +167,8 @@ class Unit(Resource):
         self.triggered_cgroups = sorted({*earlier, *cgroups.values()} - {""})
         self.has_processes = not any(member.needs_stop for member in members)
         self.has_container = any(member.has_container for member in members)
+        if needs := sorted({need for member in members for need in member.needs}):
+            context.emit(KeepAtShutdown(self.component, needs))
         context.is_dirty |= recorded != (self._cgroups, self.has_processes)
         if not all(member.is_stopped for member in members):
             main_pids = tuple(pid for member in members for pid in member.main_pids)

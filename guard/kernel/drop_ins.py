@@ -20,6 +20,7 @@ from typing import Any, Final
 from aisexec_guard.core.containers import ENGINE_UNITS
 from aisexec_guard.core.effects import Spawn
 from aisexec_guard.core.events import Event, Exited
+from aisexec_guard.core.host_needs import LIBVIRT_UNITS, NEEDS_ENGINE, NEEDS_LIBVIRT
 from aisexec_guard.core.processes import RELOAD_TIMEOUT
 from aisexec_guard.core.unit_members import parse_properties
 from aisexec_guard.kernel.loop import Loop, Timer
@@ -44,11 +45,6 @@ STORAGE: Final = (
 )  # fmt: skip
 """The units that take block devices away when they stop."""
 
-LIBVIRT: Final = (
-    "libvirt-guests.service", "libvirtd.service", "virt-guest-shutdown.target", "virtqemud.service",
-)  # fmt: skip
-"""The first ends all guests when it stops, and libvirt orders the scope of each guest before the target."""
-
 SYSTEM_LOGS: Final = ("rsyslog.service", "syslog-ng.service")
 """They record how the services have stopped."""
 
@@ -58,17 +54,23 @@ AGENTS_TARGET: Final = "resource-agents-deps.target"
 GATEWAY: Final = "aisexec-gateway.service"
 """Services need it until they have stopped. Its unit file orders it only for a daemon that has TARGET."""
 
-HOST_UNITS: Final = (*STORAGE, *sorted(ENGINE_UNITS), *LIBVIRT, *SYSTEM_LOGS, AGENTS_TARGET, GATEWAY)
+HOST_UNITS: Final = (*STORAGE, *sorted(ENGINE_UNITS), *LIBVIRT_UNITS, *SYSTEM_LOGS, AGENTS_TARGET, GATEWAY)
 """The units that outlive the daemon at shutdown, unless they are left out. The order starts none of them."""
 
 WITHOUT_TARGET: Final = (*_VOLUMES, AGENTS_TARGET, GATEWAY)
 """The only ones that are ordered before the daemon itself, whose start then waits for them."""
 
-HOST_FAMILIES: Final = ("drbd@.service", "libpod-.scope")
+_PODMAN_SCOPES: Final = "libpod-.scope"
+HOST_FAMILIES: Final = ("drbd@.service", _PODMAN_SCOPES)
 """Further such units, by the template or prefix whose drop-ins they share (systemd.unit(5)).
 
 podman puts each container and its monitor in a scope, to which a shutdown would send SIGTERM at once.
 """
+
+ON_DEMAND: Final = {NEEDS_ENGINE: (*ENGINE_UNITS, _PODMAN_SCOPES), NEEDS_LIBVIRT: LIBVIRT_UNITS}
+"""The entries of both lists that are ordered only once a step has needed them."""
+_NEW_NEED: Final = ""
+"""Stands among the components for a need whose order systemd has not read."""
 
 SESSION: Final = """\
 [Unit]
@@ -124,6 +126,8 @@ class DropIns:
         """False while `_later_unit` is only a guess. The host's units then keep their present order."""
         self._left_out: set[str] = set()
         """The host's units that are not ordered. A step's unit stays here until the next search."""
+        self._needs: set[str] = set()
+        """The keys of ON_DEMAND that steps have needed. None is dropped, so each costs only one reload."""
         self._must_ask = False
         """True if systemd is to be asked about TARGET before the next reload."""
         self._retry: Timer | None = None
@@ -147,6 +151,11 @@ class DropIns:
         """True until systemd has read the present files. `on_reloaded` is called after each reload."""
         return self._timer is not None
 
+    @property
+    def unneeded(self) -> frozenset[str]:
+        """The host's units that no step has needed."""
+        return frozenset(unit for need in ON_DEMAND.keys() - self._needs for unit in ON_DEMAND[need])
+
     def is_pending_for(self, component: str) -> bool:
         """Return True until systemd has read a component's change. Later ones of others do not delay it."""
         return self.is_pending and (component in self._unread or component in self._being_read)
@@ -166,8 +175,18 @@ class DropIns:
             self.leave_out([*self._left_out, *stepped])
         self._reload_soon()
 
+    def keep(self, component: str, needs: Iterable[str]) -> None:
+        """Order the host's units that a component needs, from now until the guard exits."""
+        if self._daemon and (new := {*needs} - self._needs):
+            self._needs |= new
+            self._unread[_NEW_NEED] = None
+            self.leave_out(self._left_out)
+        for components in (self._unread, self._being_read):
+            if _NEW_NEED in components:
+                components[component] = None
+
     def leave_out(self, units: Iterable[str]) -> None:
-        """Order all of the host's units except these, and except those that steps control."""
+        """Order the host's units except these, the unneeded ones, and those that steps control."""
         self._left_out = set(filter(None, map(host_unit, units)))
         if self._has_asked:
             self._order_host_units()
@@ -199,11 +218,13 @@ class DropIns:
         self._reload_soon()
 
     def snapshot(self) -> dict[str, Any]:
-        return {"units": self._units, "is_stale": self.is_pending, "left_out": sorted(self._left_out)}
+        host = {"left_out": sorted(self._left_out), "needs": sorted(self._needs)}
+        return {"units": self._units, "is_stale": self.is_pending, **host}
 
     def resume(self, snapshot: dict[str, Any]) -> None:
         self._units, self._is_stale = snapshot["units"], snapshot["is_stale"]
         self._left_out = set(snapshot.get("left_out", ()))  # 2.1.0 leaves none out
+        self._needs = set(snapshot.get("needs", ()))  # after 2.1.0, the resources report theirs
         self._unread = dict.fromkeys(self._units if self._is_stale else ())
         self.refresh()
 
@@ -220,7 +241,7 @@ class DropIns:
         self._reload_soon()
 
     def _order_host_units(self) -> None:
-        left_out = {*self._left_out, *map(host_unit, self._units.values())}
+        left_out = {*self._left_out, *self.unneeded, *map(host_unit, self._units.values())}
         if self._later_unit != TARGET:
             left_out |= {*HOST_UNITS, *HOST_FAMILIES} - {*WITHOUT_TARGET}
         earlier = " ".join(unit for unit in HOST_UNITS if unit not in left_out)

@@ -49,7 +49,8 @@ class HostOrder:
         self._runner = Runner(run)
         self._drop_ins = drop_ins
         self._log = log
-        self._reloaded_at = 0
+        self._searched: tuple[int, frozenset[str]] | None = None
+        """The time of systemd's last reload, and the unneeded units, when the last search began."""
         self._due_at = 0.0
         self._warnings: set[str] = set()
         """The last search's warnings. They are not repeated while they hold."""
@@ -60,9 +61,9 @@ class HostOrder:
         self._loop.call_later(POLL_INTERVAL, self._look)
         if self._runner.is_busy or self._drop_ins.is_pending:
             return
-        reloaded_at = _last_reload()
-        if reloaded_at != self._reloaded_at or now() >= self._due_at:
-            self._reloaded_at = reloaded_at
+        state = _last_reload(), self._drop_ins.unneeded
+        if state != self._searched or now() >= self._due_at:
+            self._searched = state
             self._due_at = now() + CHECK_INTERVAL
             self._runner.start(self._update())
 
@@ -80,9 +81,14 @@ class HostOrder:
             yield START_AGENTS_TARGET
 
     def _warn(self, cycles: Chains) -> None:
-        chains = {chain for unit, chain in cycles.items() if host_unit(unit)}
+        unneeded = self._drop_ins.unneeded
+
+        def is_needed(unit: str) -> bool:
+            return host_unit(unit) not in ("", *unneeded)
+
+        chains = {chain for unit, chain in cycles.items() if is_needed(unit)}
         # The advice for the first of the host's units in a chain also helps the later ones.
-        warnings = {_cycle_warning(chain) for chain in chains if not any(map(host_unit, chain[:-1]))}
+        warnings = {_cycle_warning(chain) for chain in chains if not any(map(is_needed, chain[:-1]))}
         for warning in sorted(warnings - self._warnings):
             self._log(warning)
         self._warnings = warnings

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 from aisexec_guard.core import effects
-from aisexec_guard.core.events import MountsSeen, Observed
+from aisexec_guard.core.events import MountsSeen, Observed, Queued
 from aisexec_guard.core.processes import KILLED
 from aisexec_guard.core.unit_members import SHOW, SHOW_TIMEOUTS
 from aisexec_guard.core.unit_names import full_name, parse_command, unit_stopped_by
@@ -68,7 +68,7 @@ class Kernel:
         self._watches = Watches(loop, self._report, jobs.will_report)
         jobs.on_reaped = self._watches.on_reaped
         self._waiting: dict[int, effects.Spawn] = {}
-        """The systemctl commands that wait until systemd has read the drop-ins."""
+        """The starts and systemctl commands that wait until systemd has read the drop-ins."""
         self.handlers: dict[type, Callable[[Any], object]] = {
             effects.Spawn: self._spawn,
             effects.AdoptLeftovers: lambda effect: jobs.adopt_leftovers(effect.resource),
@@ -81,6 +81,7 @@ class Kernel:
             effects.LookAtCgroup: lambda effect: emit(unit_processes.look(effect)),
             effects.SetDropIn: lambda effect: drop_ins.set(*effect),
             effects.SetStartTimeout: lambda effect: drop_ins.set_start_timeout(*effect),
+            effects.KeepAtShutdown: lambda effect: drop_ins.keep(*effect),
             effects.ResetDropIns: lambda effect: drop_ins.reset(),
             effects.ProbeAddress: addresses.probe,
             effects.AssignAddress: addresses.assign,
@@ -102,8 +103,10 @@ class Kernel:
     def _spawn(self, effect: effects.Spawn) -> None:
         is_job = tuple(effect.argv[:2]) in (("systemctl", "start"), ("systemctl", "stop"))
         changes_unit = is_job or unit_stopped_by(effect.argv)
-        if changes_unit and self._must_wait(effect.component):
+        if (changes_unit or effect.lookup.is_start) and self._must_wait(effect.component):
             self._waiting[effect.resource] = effect
+            if not changes_unit:  # the timeout of systemctl already allows for a reload
+                self._emit(Queued(effect.resource))
         elif not any(queries.begin(effect) for queries in self._unit_queries):
             self._start(effect, self.jobs.spawn_soon if changes_unit else self.jobs.spawn)
 

@@ -10,9 +10,11 @@ from contextlib import ExitStack
 
 import pytest
 
+from aisexec_tools.lab import command
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for, released_package
 from tests.drop_in.readers import add_mirror
+from tests.drop_in.shared_disks import attach_disk
 from tests.drop_in.year.cluster import other
 from tests.drop_in.year.recipe import apply
 from tests.drop_in.year.servers import PAIR, TIMEOUT, Servers
@@ -55,6 +57,9 @@ CONTAINER_UNIT = """\
 ExecStart=/usr/bin/ENGINE run --rm --name web --network host localhost/shop
 ExecStop=/usr/bin/ENGINE stop web
 """
+DISK = "/dev/disk/by-id/scsi-data"
+SAVER = "trap 'echo saved >&3; exit' TERM; exec 3>/data/state; /bin/busybox sleep 8888 & wait"
+"""It keeps a file open, and writes it only at a clean stop."""
 HANGING_START = "[Service]\nExecStartPre=/bin/sh -c 'while [ -e /run/slow ]; do sleep 0.2; done'\n"
 
 QEMU = 'security_driver = "none"\nnamespaces = []\ncgroup_controllers = []\nremember_owner = 0\n'
@@ -254,6 +259,25 @@ def test_container_that_the_previous_release_has_started_moves_after_the_upgrade
     pair.reboot(*NEEDED[engine])
 
 
+def test_container_outside_the_cluster_stops_cleanly_on_the_disk_of_a_step(tmp_path):
+    if reason := debian.missing():
+        pytest.skip(reason)
+    kind, prepare = with_engine("docker")
+    with ExitStack() as disks, ExitStack() as undo:  # The machines stop before their disk is detached.
+        pair = Pair(Servers(tmp_path, package_for("12"), kind, undo, names=PAIR), prepare, None)
+        for name in PAIR:
+            attach_disk(tmp_path, disks, pair.servers[name], DISK)
+        command("mkfs.ext4", "-q", str(tmp_path / "scsi-data.img"))
+        pair.run_on_both("mkdir /srv/data")
+        pair.start(f"service data {{\nmount = {DISK} /srv/data\n}}", "mountpoint /srv/data")
+        options = "--detach --network host --volume /srv/data:/data"
+        pair.machine.run(f'docker run {options} localhost/shop /bin/busybox sh -c "{SAVER}"', TIMEOUT)
+        see(pair.machine, "pgrep -f '^/bin/busybox sleep 8888'")
+        shutdown = pair.reboot()
+        assert pair.machine.run("cat /srv/data/state") == "saved\n"
+        assert "killed to release its disk" not in shutdown
+
+
 @pytest.mark.parametrize("unit", ["docker.service", "containerd.service"])
 def test_step_stops_the_engine_itself(new_pair, unit):
     """systemd would stop Docker's socket only after the daemon, and containerd only after Docker."""
@@ -312,8 +336,8 @@ def test_remote_mount_after_the_daemon_gives_a_warning_and_no_cycle(new_pair):
         write(machine, "/etc/systemd/system/dlm.service", DLM)
         write(machine, "/etc/fstab", FSTAB)
         machine.run("systemctl daemon-reload; systemctl start /mnt/shared remote-fs.target libvirtd")
-        see(machine, "journalctl -u corosync", "will stop libvirtd.service before")
         see(machine, f"! {EARLIER} | grep libvirtd")
+    see(pair.machine, "journalctl -u corosync", "will stop libvirtd.service before")
     assert AGENTS_TARGET not in pair.machine.run(EARLIER)
 
     pair.servers.shut_down(idle.name)
@@ -322,6 +346,7 @@ def test_remote_mount_after_the_daemon_gives_a_warning_and_no_cycle(new_pair):
     journal = idle.run("journalctl --output=cat _PID=1")
     assert "Unmounted mnt-shared.mount" in journal
     assert "ordering cycle" not in journal
+    assert "will stop libvirtd.service" not in idle.run("journalctl -u corosync")
 
     assert "Add nofail to the options of mnt-shared.mount" in pair.machine.run("journalctl -u corosync")
     pair.machine.run("sed -i s/_netdev/_netdev,nofail/ /etc/fstab; systemctl daemon-reload")

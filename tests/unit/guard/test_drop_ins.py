@@ -5,11 +5,12 @@ import os
 import pytest
 
 from aisexec_guard.core.events import Exited
+from aisexec_guard.core.host_needs import NEEDS_ENGINE, NEEDS_LIBVIRT
 from aisexec_guard.core.unit_names import mount_unit
 from aisexec_guard.kernel import drop_ins
 from aisexec_guard.kernel.drop_ins import HOST_FAMILIES, RELOAD, SHOW_TARGET, TARGET, UNIT_VARIABLE, DropIns
 from aisexec_guard.kernel.loop import Loop
-from aisexec_guard.protocol import Lease, Ran, Run
+from aisexec_guard.protocol import Lease, Ran, Run, Start, Started
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, soon
 
@@ -160,15 +161,60 @@ def test_daemon_without_the_target_stops_before_the_gateway(units):
     assert "aisexec-gateway.service" in units.files()["corosync.service"][1]
 
 
-def test_engines_and_podmans_scopes_are_ordered_before_the_target_also_without_services(upgraded):
+ENGINES = {"docker.service", "containerd.service", "libpod-.scope"}
+LIBVIRT = {"libvirtd.service", "libvirt-guests.service", "virt-guest-shutdown.target"}
+
+
+@pytest.mark.parametrize(("need", "ordered"), [(NEEDS_ENGINE, ENGINES), (NEEDS_LIBVIRT, LIBVIRT)])
+def test_engines_and_libvirt_are_ordered_only_once_a_step_needs_them(upgraded, need, ordered):
+    assert upgraded.host_units().isdisjoint(ENGINES | LIBVIRT)
+    upgraded.drop_ins.keep("web", [need])
+    assert upgraded.host_units() & (ENGINES | LIBVIRT) == ordered
+
+
+def test_steps_wait_for_the_one_reload_that_their_need_costs(upgraded):
+    drop_ins = upgraded.drop_ins
+    drop_ins.keep("first", [NEEDS_ENGINE])
+    upgraded.loop.run_once()
+    drop_ins.keep("second", [NEEDS_ENGINE])
+    assert [*filter(drop_ins.is_pending_for, ("first", "second", "db"))] == ["first", "second"]
+    effect, emit = upgraded.reloads.pop()
+    emit(Exited(effect.resource, 0))
+    drop_ins.keep("third", [NEEDS_ENGINE])
+    assert not drop_ins.is_pending
+    drop_ins.set("db", "")
+    assert not drop_ins.is_pending_for("third")
+
+
+def test_upgrade_keeps_the_needs(upgraded):
+    upgraded.drop_ins.keep("web", [NEEDS_ENGINE])
+    upgraded.answer(RELOAD)
+    resumed = Units(upgraded.directory)
+    resumed.drop_ins.resume(upgraded.drop_ins.snapshot())
+    resumed.answer(SHOW_TARGET, WITH_TARGET)
+    assert resumed.host_units() > ENGINES
+    assert not resumed.drop_ins.is_pending
+
+
+def test_needs_that_follow_a_snapshot_of_2_1_0_are_ordered(units):
+    units.drop_ins.resume({"units": {}, "is_stale": False})
+    units.drop_ins.keep("guest", [NEEDS_LIBVIRT])
+    units.answer(SHOW_TARGET, WITH_TARGET)
+    units.answer(RELOAD)
+    assert units.host_units() & (ENGINES | LIBVIRT) == LIBVIRT
+
+
+def test_engines_and_podmans_scopes_stay_ordered_before_the_target(upgraded):
+    upgraded.drop_ins.keep("web", [NEEDS_ENGINE])
     upgraded.drop_ins.reset()
-    assert {"docker.service", "containerd.service", "libvirtd.service"} < upgraded.host_units()
+    assert upgraded.host_units() > ENGINES
     (scopes,) = upgraded.directory.glob("libpod-.scope.d/*")
     assert scopes.read_text().splitlines()[1:] == ["[Unit]", f"Before={TARGET}"]
 
 
 @pytest.mark.parametrize(("unit", "entry"), [("docker.service",) * 2, ("drbd@r0.service", "drbd@.service")])
 def test_unit_of_a_step_is_left_out_until_a_search_after_its_release(upgraded, unit, entry):
+    upgraded.drop_ins.keep("web", [NEEDS_ENGINE])
     everything = upgraded.host_units()
     assert upgraded.passes_after_one_reload({"engine": unit})
     upgraded.drop_ins.leave_out([])
@@ -182,6 +228,7 @@ def test_unit_of_a_step_is_left_out_until_a_search_after_its_release(upgraded, u
 
 
 def test_upgrade_keeps_a_unit_left_out(upgraded):
+    upgraded.drop_ins.keep("guest", [NEEDS_LIBVIRT])
     upgraded.drop_ins.leave_out(["libvirtd.service"])
     upgraded.answer(RELOAD)
     resumed = Units(upgraded.directory)
@@ -203,8 +250,34 @@ def test_nothing_is_written_outside_a_unit(tmp_path, monkeypatch):
     units.drop_ins.refresh()
     units.drop_ins.reset()
     units.drop_ins.set("db", "db.service")
+    units.drop_ins.keep("db", [NEEDS_ENGINE])
     assert not units.drop_ins.is_pending
     assert (units.files(), units.reloads) == ({}, [])
+
+
+def guard_with_systemctl(tmp_path, monkeypatch, script):
+    (tmp_path / "systemctl").write_text(script)
+    (tmp_path / "systemctl").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.setenv(UNIT_VARIABLE, "corosync.service")
+    own_run = 'mount -t tmpfs none /run && mkdir -p /run/systemd/system && exec "$@"'
+    enter = ("unshare", "--mount", "sh", "-c", own_run, "sh")
+    return GuardClient(f"reload-{os.getpid()}", tmp_path / "record", enter)
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.needs("mounts")
+def test_program_starts_only_after_systemd_has_read_the_order_that_it_needs(tmp_path, monkeypatch):
+    read = tmp_path / "read"
+    reload = f"order=$(cat /run/systemd/system/{TARGET}.d/*); sleep 0.5; echo $order >{read}"
+    script = f"#!/bin/sh\nif [ $1 = daemon-reload ]; then {reload}; else echo '{WITH_TARGET}'; fi\n"
+    guard = guard_with_systemctl(tmp_path, monkeypatch, script)
+    try:
+        wait_until(read.exists, TIMEOUT, "the guard reloads systemd")
+        guard.call(Start, "web", ["sleep", "1000"], {}, ["true"], answer=Started)
+        assert "docker.service" in read.read_text()
+    finally:
+        guard.close()
 
 
 @pytest.mark.tier("ci")
@@ -213,13 +286,7 @@ def test_slow_reload_needs_no_lease(tmp_path, monkeypatch):
     """A new guard reloads systemd before its node has any work, and so before it has a lease."""
     reloading = tmp_path / "reloading"
     script = f"#!/bin/sh\n[ $1 = daemon-reload ] || exit 0\ntouch {reloading}\nexec sleep {TIMEOUT}\n"
-    (tmp_path / "systemctl").write_text(script)
-    (tmp_path / "systemctl").chmod(0o755)
-    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    monkeypatch.setenv(UNIT_VARIABLE, "corosync.service")
-    own_run = 'mount -t tmpfs none /run && mkdir -p /run/systemd/system && exec "$@"'
-    enter = ("unshare", "--mount", "sh", "-c", own_run, "sh")
-    guard = GuardClient(f"reload-{os.getpid()}", tmp_path / "record", enter)
+    guard = guard_with_systemctl(tmp_path, monkeypatch, script)
     try:
         wait_until(reloading.exists, TIMEOUT, "the guard reloads systemd")
         guard.send(Lease(soon(-1)))

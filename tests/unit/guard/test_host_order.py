@@ -33,8 +33,10 @@ class Systemd:
         self.commands, self.lines, self.left_out = [], [], set()
         self.now, self.reloads, self.status = 0.0, 0, 0
         loop = SimpleNamespace(call_later=lambda delay, action: setattr(self, "timer", action))
-        drop_ins = SimpleNamespace(daemon="corosync.service", is_pending=False, leave_out=self.leave_out)
-        self.order = HostOrder(loop, self.run, drop_ins, self.lines.append)
+        self.drop_ins = SimpleNamespace(
+            daemon="corosync.service", is_pending=False, leave_out=self.leave_out, unneeded=frozenset()
+        )
+        self.order = HostOrder(loop, self.run, self.drop_ins, self.lines.append)
 
     def leave_out(self, units):
         self.left_out = set(filter(host_unit, units))
@@ -83,6 +85,23 @@ def test_cycle_is_left_out_and_reported_once_while_it_lasts(systemd):
     assert "will stop libvirtd.service before" in warning
     assert "Add nofail to the options of mnt.mount," in warning
     assert systemd.after_reload(GFS2 | {"mnt.mount": ""}) == set()
+
+
+def test_cycle_is_reported_only_once_a_step_needs_its_unit(systemd):
+    systemd.drop_ins.unneeded = frozenset({"libvirtd.service"})
+    assert systemd.after_reload(GFS2 | {"libvirtd.service": ""}) == {"libvirtd.service"}
+    assert not systemd.lines
+    systemd.drop_ins.unneeded = frozenset()
+    systemd.after()
+    [warning] = systemd.lines
+    assert "will stop libvirtd.service before" in warning
+
+
+def test_unneeded_unit_hides_no_needed_one_after_it(systemd):
+    systemd.drop_ins.unneeded = frozenset({"libvirtd.service"})
+    systemd.after_reload(GFS2 | {"libvirtd.service": "docker.service"})
+    [warning] = systemd.lines
+    assert "will stop docker.service before" in warning
 
 
 def test_engine_after_the_boot_target_is_a_cycle(systemd):

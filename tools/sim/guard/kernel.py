@@ -66,6 +66,7 @@ class FakeKernel(Machine):
             effects.LookAtCgroup: self._look_at_cgroup,
             effects.SetDropIn: lambda effect: self.systemd.set_drop_in(*effect),
             effects.SetStartTimeout: lambda effect: self.systemd.set_start_timeout(*effect),
+            effects.KeepAtShutdown: lambda effect: self.systemd.needs.update(effect.needs),
             effects.ResetDropIns: lambda effect: self.systemd.reset_drop_ins(),
             effects.ProbeAddress: self.network.probe,
             effects.AssignAddress: self.network.change,

@@ -82,6 +82,8 @@ class Systemd:
         self.missing: set[str] = set()
         self.drop_ins: dict[str, str] = {}
         """The unit of each component that systemd must not restart."""
+        self.needs: set[str] = set()
+        """What the guard has ordered to outlive the daemon at a shutdown."""
         self._start_timeouts: dict[str, float] = {}
         """The timeouts in the drop-ins, by unit. They take effect at a reload."""
         self.on_stopped: Callable[[Unit], object] = lambda unit: None
@@ -136,6 +138,7 @@ class Systemd:
 
     def power_off(self) -> None:
         self._backlog, self.drop_ins, self._start_timeouts = [], {}, {}
+        self.needs.clear()
         for unit in self.units.values():
             unit.state, unit.job, unit.waiting, unit.main = "inactive", "", [], None
             unit.group.processes.clear()
