@@ -60,6 +60,15 @@ ExecStop=/usr/bin/ENGINE stop web
 DISK = "/dev/disk/by-id/scsi-data"
 SAVER = "trap 'echo saved >&3; exit' TERM; exec 3>/data/state; /bin/busybox sleep 8888 & wait"
 """It keeps a file open, and writes it only at a clean stop."""
+SAVER_UNIT = """\
+[Unit]
+After=corosync.service
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/usr/bin/docker start saver
+ExecStop=/usr/bin/docker stop saver
+"""
 HANGING_START = "[Service]\nExecStartPre=/bin/sh -c 'while [ -e /run/slow ]; do sleep 0.2; done'\n"
 
 QEMU = 'security_driver = "none"\nnamespaces = []\ncgroup_controllers = []\nremember_owner = 0\n'
@@ -259,7 +268,9 @@ def test_container_that_the_previous_release_has_started_moves_after_the_upgrade
     pair.reboot(*NEEDED[engine])
 
 
-def test_container_outside_the_cluster_stops_cleanly_on_the_disk_of_a_step(tmp_path):
+@pytest.mark.parametrize("needs_engine", [False, True], ids=["alone", "mixed"])
+def test_container_outside_the_cluster_stops_cleanly_on_the_disk_of_a_step(tmp_path, needs_engine):
+    """If a step needs the engine, the container has the unit that the manual advises."""
     if reason := debian.missing():
         pytest.skip(reason)
     kind, prepare = with_engine("docker")
@@ -269,10 +280,14 @@ def test_container_outside_the_cluster_stops_cleanly_on_the_disk_of_a_step(tmp_p
             attach_disk(tmp_path, disks, pair.servers[name], DISK)
         command("mkfs.ext4", "-q", str(tmp_path / "scsi-data.img"))
         pair.run_on_both("mkdir /srv/data")
-        pair.start(f"service data {{\nmount = {DISK} /srv/data\n}}", "mountpoint /srv/data")
-        options = "--detach --network host --volume /srv/data:/data"
+        steps = f"mount = {DISK} /srv/data\n" + "unit = web.service\n" * needs_engine
+        pair.start(f"service data {{\n{steps}}}", "mountpoint /srv/data")
+        options = "--detach --name saver --network host --volume /srv/data:/data"
         pair.machine.run(f'docker run {options} localhost/shop /bin/busybox sh -c "{SAVER}"', TIMEOUT)
         see(pair.machine, "pgrep -f '^/bin/busybox sleep 8888'")
+        if needs_engine:
+            write(pair.machine, "/etc/systemd/system/saver.service", SAVER_UNIT)
+            pair.machine.run("systemctl start saver")
         shutdown = pair.reboot()
         assert pair.machine.run("cat /srv/data/state") == "saved\n"
         assert "killed to release its disk" not in shutdown

@@ -10,6 +10,7 @@ from aisexec.config.types.unit_properties import (
     parse_containers,
     parse_unit_types,
 )
+from aisexec_guard.core.host_needs import NEEDS_ENGINE, NEEDS_LIBVIRT
 from aisexec_guard.core.unit_members import SHOW, abridge, find_members, shows_kinds
 from aisexec_guard.protocol import OUTPUT_MAX
 
@@ -81,6 +82,24 @@ def test_guard_spares_the_units_for_which_the_other_nodes_wait(output, is_awaite
         (member,) = find_members("web", (), [f"{text}\n\n{ROOT}"])
         assert member.needs_stop is is_awaited
     assert UnitDefinition(output).unstopped_container is None
+
+
+@pytest.mark.parametrize(
+    ("output", "needs"),
+    [
+        *((text, (NEEDS_ENGINE,)) for text in AWAITED.values()),
+        *((text, ()) for text in KILLED.values()),
+        (shown("/usr/bin/virsh start a", ["/opt/down"]), (NEEDS_LIBVIRT,)),
+        (shown("/opt/up", ["/bin/sh -c sync;virsh shutdown a"]), (NEEDS_LIBVIRT,)),
+        (shown("/opt/up", ["/opt/down"], requires="libvirtd.service"), (NEEDS_LIBVIRT,)),
+        (shown("/usr/bin/exporter", requires="libvirtd.service"), ()),
+    ],
+    ids=lambda value: "" if isinstance(value, str) else "+".join(value),
+)
+def test_shutdown_keeps_only_what_the_stop_of_a_unit_may_need(output, needs):
+    for text in (output, abridge(output), abridge(abridge(output))):
+        (member,) = find_members("web", (), [f"{text}\n\n{ROOT}"])
+        assert member.needs == needs
 
 
 @pytest.mark.parametrize(("start", "line"), REFUSED.items())

@@ -3,10 +3,8 @@
 import pytest
 
 from aisexec_guard.core.host_needs import NEEDS_ENGINE, NEEDS_LIBVIRT
-from aisexec_guard.core.unit_members import abridge, find_members
 from aisexec_guard.protocol import KILL_UNIT, Ran, Recalled, Run, Start, Started, Upgrade
 from aisexec_tools.sim.guard.driver import GUARD_PROGRAM
-from tests.unit.guard.test_container_units import AWAITED, KILLED, ROOT, shown
 from tests.unit.guard.virtual import TIMEOUT, VirtualGuardClient
 
 BOTH = {NEEDS_ENGINE, NEEDS_LIBVIRT}
@@ -51,24 +49,6 @@ def test_plain_program_and_plain_unit_need_nothing():
     guard.call(Start, "program", ["sleep", "1000"], {}, [], answer=Started)
     start_unit(guard, "/usr/sbin/nginx -s quit")
     assert not guard.kernel.systemd.needs
-
-
-@pytest.mark.parametrize(
-    ("output", "needs"),
-    [
-        *((text, (NEEDS_ENGINE,)) for text in AWAITED.values()),
-        *((text, ()) for text in KILLED.values()),
-        (shown("/usr/bin/virsh start a", ["/opt/down"]), (NEEDS_LIBVIRT,)),
-        (shown("/opt/up", ["/bin/sh -c sync;virsh shutdown a"]), (NEEDS_LIBVIRT,)),
-        (shown("/opt/up", ["/opt/down"], requires="libvirtd.service"), (NEEDS_LIBVIRT,)),
-        (shown("/usr/bin/exporter", requires="libvirtd.service"), ()),
-    ],
-    ids=lambda value: "" if isinstance(value, str) else "+".join(value),
-)
-def test_needs_of_a_unit(output, needs):
-    for text in (output, abridge(output), abridge(abridge(output))):
-        (member,) = find_members("web", (), [f"{text}\n\n{ROOT}"])
-        assert member.needs == needs
 
 
 def test_need_of_a_unit_is_known_before_its_start():
