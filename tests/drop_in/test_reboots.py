@@ -290,7 +290,7 @@ def test_container_outside_the_cluster_stops_cleanly_on_the_disk_of_a_step(tmp_p
             pair.machine.run("systemctl start saver")
         shutdown = pair.reboot()
         assert pair.machine.run("cat /srv/data/state") == "saved\n"
-        assert "killed to release its disk" not in shutdown
+        assert "Killed to release the disk" not in shutdown
 
 
 @pytest.mark.parametrize("unit", ["docker.service", "containerd.service"])
