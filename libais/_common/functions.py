@@ -23,6 +23,8 @@ def check_function(what: str, function: object, async_form: str | None = None) -
 
     if not callable(function):
         raise TypeError(f"{what}: a function is needed, not {type(function).__name__}")
+    if function.__class__ is not type(function):
+        return  # A mock with a `spec` only poses as a function, and has no real code.  Its result is checked.
     flags = getattr(getattr(function, "__code__", None), "co_flags", 0)
     is_awaited = async_form is None and flags & inspect.CO_ITERABLE_COROUTINE  # see `types.coroutine`
     if inspect.isasyncgenfunction(function) or (inspect.isgeneratorfunction(function) and not is_awaited):

@@ -36,6 +36,13 @@ def test_loss_is_logged_if_only_its_callbacks_result_shows_that_it_has_not_run(c
     assert "aconnect" in caplog.text
 
 
+@pytest.mark.parametrize("kind", [mock.Mock, mock.MagicMock])
+def test_mock_with_the_spec_of_a_function_is_accepted(kind):
+    with libais.connect(on_lost=(on_lost := kind(spec=lambda loss: None)), lazy=True) as cluster:
+        cluster._session.report(libais.Loss("lock", "chief", "a reason"))
+    on_lost.assert_called_once()
+
+
 def test_results_of_work_that_has_run_or_is_running_are_accepted():
     @types.coroutine
     def awaitable_generator():
