@@ -243,16 +243,34 @@ def aserve(jobs, handler):
     asyncio.run(jobs.aserve(handler, threads=2))
 
 
+MAY_HAVE_WORKED = {
+    "returns a generator", "callable object", "returns an async generator", "context manager",
+    "async context manager", "returns an awaitable",
+}  # fmt: skip
+"""The kinds that the library can recognise only after a call, and whose result is no coroutine."""
+
+
 @pytest.mark.parametrize(
     ("run", "kind"),
     [*((serve, kind) for kind in LAZY | AWAITED), *((aserve, kind) for kind in LAZY)],
 )
 def test_handler_that_would_not_run_is_refused_and_its_job_stays(open_queue, run, kind):
-    jobs = open_queue(max_deliveries=1)
+    jobs = open_queue(max_deliveries=2 if kind in MAY_HAVE_WORKED else 1, backoff=0)
     jobs.put(b"job")
     with pytest.raises(TypeError, match="aserve" if kind in AWAITED else "serving"):
         run(jobs, (LAZY | AWAITED)[kind])
-    assert jobs.get(TIMEOUT).deliveries == 1
+    assert jobs.get(TIMEOUT).deliveries == (2 if kind in MAY_HAVE_WORKED else 1)
+
+
+@pytest.mark.parametrize("run", [serve, aserve])
+def test_refused_result_does_not_repeat_finished_work_beyond_the_limit(cluster, open_queue, run):
+    jobs = open_queue(max_deliveries=1, dead_letter=f"refused-by-{run.__name__}")
+    jobs.put(b"job")
+    with pytest.raises(TypeError, match="generator"):
+        run(jobs, lambda job: (byte for byte in job.data))
+    with cluster.queue(f"refused-by-{run.__name__}") as dead_letters, dead_letters.get(TIMEOUT) as job:
+        assert job.data == b"job"
+    assert jobs.counts() == msg.JobCounts(waiting=0, delayed=0, unacknowledged=0)
 
 
 @pytest.mark.parametrize("run", [serve, aserve])
