@@ -10,6 +10,7 @@ from tests.harness.failover import Failover
 from tests.harness.pages import ROOT
 
 PAGE = (ROOT / "docs/operating/patroni.md").read_text()
+SPECIAL_CASES = (ROOT / "docs/reference/recipe-cases.md").read_text()
 (CHECK,) = re.findall(r"node_check public \{[^}]*\}\n", PAGE)
 SERVICE = "service patroni {\n run = /bin/patroni\n copies = all\n node_checks = public\n}\n"
 BOTH = ("alpha", "beta")
@@ -66,7 +67,7 @@ def test_short_flaps_stop_nothing(pair):
 
 @pytest.mark.parametrize("late", BOTH)
 def test_reboot_of_the_switch_stops_nothing(pair, late):
-    (lag,) = re.findall(r"port up more than (\d+) s after", PAGE)
+    (lag,) = re.findall(r"port up more than (\d+) s after", SPECIAL_CASES)
     assert pair.stays(0.5, [late])
     assert pair.stays(20, BOTH)
     assert pair.stays(int(lag), [late])
