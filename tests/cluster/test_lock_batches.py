@@ -125,8 +125,12 @@ def test_callers_of_a_refused_batch_make_their_requests_alone(handle, competitor
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_name_of_a_refused_request_can_be_locked_later(handle, kind):
+    def refuse(request):
+        # A task withdraws its refused request, and repeats that unlock before any other task's request.
+        return pack_response(0, CsError.TRY_AGAIN) if is_busy and request != LckRequest.UNLOCK else None
+
     handle.retry_for, is_busy = 0.0, True
-    Tap(handle._connection, lambda _: pack_response(0, CsError.TRY_AGAIN) if is_busy else None)
+    Tap(handle._connection, refuse)
     assert [type(one) for one in run(kind, handle, new_names("busy", 2))] == [TryAgainError] * 2
     is_busy = False
     handle.exclusive("busy 0", 0).release()  # alone
